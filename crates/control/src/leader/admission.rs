@@ -80,7 +80,7 @@ pub(super) fn ask(
     }
 }
 
-/// A user is not told what has become of somebody else's terminal.
+/// Returns whether the terminal belongs to another owner, in which case a refusal must not reveal its state.
 fn is_of_another(tables: &Tables, login: &Login) -> bool {
     let row = tables.owner(login.app, &login.terminal.id);
     login.claimant.take(row.as_ref().map(|row| &row.owner)).is_none()
@@ -165,7 +165,7 @@ fn ended_by_registration(tables: &Tables, app: AppId, id: &TerminalId) -> Option
     tables.terminal_no(app, id).filter(|no| !no.is_registered() && tables.level() >= Level::V0_4)
 }
 
-/// Of a terminal that is registered.
+/// Returns a terminal's tags and alias, or `None` if it is not registered.
 fn attributes(tables: &Tables, app: AppId, id: &TerminalId) -> Option<Attributes> {
     let record = tables.terminal_by_id(app, id).filter(|record| record.no.is_registered())?;
     Some(Attributes { tags: record.tags, alias: record.alias })

@@ -4,7 +4,7 @@
 //! ```text
 //!  Bind ─► the old connection's end logged, if that decides a will or a QoS 2 message
 //!       ─► take over the old binding (Unbind ─► Unbound, bounded)
-//!       ─► receipts of both edges applied (so that nothing acknowledged is owed again)
+//!       ─► receipts of both edges applied (so that acknowledged pushes are not resent)
 //!       ─► OpenSession committed, where the session changes
 //!       ─► for a large session, its subscriptions listed and OpenSession committed again
 //!       ─► Bound (new epoch)
@@ -48,7 +48,7 @@ use super::{
     withheld::Withheld,
 };
 
-/// Takes a Bind through its steps; between them it waits in the queue.
+/// Advances a Bind through its steps. Between steps, the Bind waits in the queue.
 pub(super) struct Binder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) queue: &'a mut BindQueue,
@@ -138,8 +138,8 @@ impl Binder<'_> {
             || self.shares.may_begin_exchange(self.cx, self.roster, no)
     }
 
-    /// Why the connection may not be. Asked again when it is bound: much may have happened meanwhile.
-    /// `has_place`: it takes the place of a connection of the same terminal.
+    /// Returns the reason to refuse the connection, if any. A Bind that has waited is checked again before it is bound.
+    /// `has_place` means that it replaces a connection of the same terminal, and so needs no room in the quota.
     fn shuts_out(&self, Asked { link, bind, ordered, .. }: &Asked, has_place: bool) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
         if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
@@ -154,20 +154,20 @@ impl Binder<'_> {
             .then_some(RefuseReason::Quota)
     }
 
-    /// MQTT has a session repeat these right after CONNACK.
+    /// Returns whether the session has unacknowledged PUBLISH packets, which MQTT requires resending after CONNACK.
     fn has_deliveries_to_repeat(&self, bind: &Bind) -> bool {
         let no = self.cx.tables.terminal_no(bind.app, &bind.terminal);
         no.is_some_and(|no| self.cx.tables.outbound(no).iter().any(|it| it.stage != OutboundStage::Received))
     }
 
-    /// Asks the edge that has the terminal now to let go, if it is linked; the edge of the new connection too, so that
-    /// the session goes on with what the old one had not got acknowledged.
+    /// Asks the edge of the old connection to close it, and returns whether that edge is linked. This is needed even if
+    /// the new connection is on the same edge, because the response lists the unacknowledged deliveries to resume.
     fn take_over(&mut self, app: AppId, terminal: &TerminalId, old: Binding) -> bool {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
     }
 
-    /// After a change of leader only the stream of events knows of a connection whose edge has not resumed, or has not
-    /// got its end committed. What it said is to come before the new one.
+    /// Takes over a connection that only the event stream records: after a leader change, its edge has not resumed, or
+    /// its end is not committed. Its events must precede the new connection's. Returns the binding to wait for.
     fn take_over_unreported(&mut self, (app, terminal): &Key, by: NodeId) -> Option<Binding> {
         let open = self.cx.tables.open_connection(*app, terminal).filter(|open| open.edge != by)?;
         let edge = self.roster.edges.get(open.edge).filter(|edge| edge.incarnation == open.incarnation)?;
@@ -191,20 +191,20 @@ impl Binder<'_> {
         }
     }
 
-    /// Asks an edge that has resumed for what was awaited of it before.
+    /// Repeats the takeover requests that an edge had not responded to before it resumed.
     pub(super) fn edge_resumed(&mut self, edge: NodeId) {
         for ((app, terminal), epoch) in self.queue.taking_over_from(edge) {
             self.take_over(app, &terminal, Binding { app, edge, epoch, live: false });
         }
     }
 
-    /// Handles a Bind and the one behind it anew, because they may have to be [postponed](Postponed).
+    /// Restarts a Bind and the one queued behind it, because they may have to be [postponed](Postponed).
     fn start_over(&mut self, key: &Key) {
         let queued = self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]);
         self.readmit(key, queued.flatten());
     }
 
-    /// The Bind goes on, if it has nothing more to wait for.
+    /// Moves a Bind to its next step, unless it is still waiting.
     pub(super) fn advance(&mut self, key: &Key) {
         if self.queue.get(key).is_some_and(|job| job.stage == Stage::Interrupted) {
             self.start_over(key);
@@ -221,11 +221,11 @@ impl Binder<'_> {
         }
     }
 
-    /// Nothing is waited for any more. `no`: the terminal's number.
+    /// Opens the session of a Bind whose wait for the edges has ended. `no` is the terminal's number.
     fn open(&mut self, key: &Key, no: Option<TerminalNo>) {
         let Some(job) = self.queue.get(key) else { return };
         let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
-            // Its edge asks again on its next link, or says there that the connection ended.
+            // The link has closed. On its next link, the edge repeats the Bind or reports the connection's end.
             let next = self.queue.finish(key).and_then(|job| job.next);
             return self.readmit(key, next);
         };
@@ -372,7 +372,7 @@ impl Binder<'_> {
             Stage::Admitted => None,
             _ => self.shuts_out(&job.asked, old.is_some()),
         };
-        // The terminal finds its session at an edge that is upgraded.
+        // Too many subscriptions for an old edge. The terminal can resume its session at an upgraded one.
         let too_long = (!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable);
         match shut_out.or(too_long) {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
@@ -393,7 +393,7 @@ impl Binder<'_> {
         Unreported { cx, roster, handed, shares }
     }
 
-    /// What the terminal had before its session was opened, if that is still there.
+    /// Returns the binding that the terminal had when `OpenSession` was proposed, if it still exists.
     fn bound_while_opening(&self, job: &Job) -> Option<(Who, Binding)> {
         let Stage::Opening(Some((who, epoch))) = &job.stage else { return None };
         let binding = self.roster.presence().get(who).filter(|binding| binding.epoch == *epoch)?;
@@ -412,7 +412,7 @@ impl Binder<'_> {
             if let Who::Numbered(no) = who {
                 self.unreported().of_replaced(*no, Some(*old), true);
             }
-            // Its edge has not answered; it may have linked again since, and told of it.
+            // The old edge has not confirmed the takeover. It may have resumed with this binding since, so ask again.
             self.take_over(app, terminal, *old);
             self.roster.note_replaced(old.edge, app, terminal);
         }
@@ -482,13 +482,13 @@ impl Binder<'_> {
     }
 }
 
-/// Whether the credential may be that of a user who signed in under a later leader. A commit proves that there is none,
-/// and so that the tables hold no pushes of the previous user.
+/// Returns whether the credential may be that of a user who signed in under a later leader. A commit proves that there
+/// is no such leader, and so that the tables hold no pushes of the previous user.
 fn is_newer_than_log(tables: &Tables, bind: &Bind) -> bool {
     bind.credential_issued_at > tables.true_ms(tables.applied().at_ms) / 1_000
 }
 
-/// What must be committed for this CONNECT: nothing, for a clean session without a will over none.
+/// Returns the command for this CONNECT, or `None` if it has no will, no session expiry and no earlier session.
 fn session_change(
     tables: &Tables,
     job: &Job,
@@ -516,7 +516,7 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
     Leftovers { retained: tables.retained_left(no), marked }
 }
 
-/// A connection that is refused after its session was opened: as if it had ended at once.
+/// Refuses a connection. If its session was already opened, detaches it as if the connection had ended at once.
 fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened, reason: RefuseReason) {
     if opened.session.is_some() {
         let body = CommandBody::DetachSession {
@@ -530,7 +530,7 @@ fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened
     out.refuse(asked.link, asked.request, reason);
 }
 
-/// `in_parts`: the edge takes subscriptions ahead of the answer. `leftovers`: see [`SessionReplyBody::Rebound`].
+/// Replies to a successful Bind, with subscriptions sent ahead if `in_parts`. See also [`SessionReplyBody::Rebound`].
 fn answer(out: &mut Output, asked: &Asked, mut bound: Bound, in_parts: bool, leftovers: Option<Leftovers>) {
     let subscriptions = &mut bound.subscriptions;
     while in_parts && subscriptions.len() > SUBSCRIPTIONS_PER_PART_MAX {
@@ -549,7 +549,7 @@ fn holder(asked: &Asked, incarnation: Incarnation) -> Holder {
     Holder { app, terminal: terminal.clone(), edge: asked.edge, incarnation, bind_no }
 }
 
-/// The session a Bind found or made.
+/// The session that a Bind resumed or created.
 #[derive(Debug, Default)]
 struct Opened {
     session: Option<SessionId>,
@@ -561,7 +561,7 @@ struct Opened {
 }
 
 impl Opened {
-    /// With room to spare for all else.
+    /// Returns whether the subscriptions fit in half a frame, which leaves room for the rest of the reply.
     fn fits_a_frame(&self) -> bool {
         self.subscriptions.iter().map(|held| held.filter.len() + 16).sum::<usize>() <= FRAME_LEN_MAX / 2
     }

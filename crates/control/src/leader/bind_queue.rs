@@ -18,28 +18,28 @@ use super::{
     output::{LossNo, Output},
 };
 
-/// A takeover waits this long for the old edge's answer and receipts.
+/// How long a takeover waits for the old edge's response and receipts.
 const TAKEOVER_WAIT_MS: u64 = 2_000;
-/// The wait goes on while the old edge's publishes are being committed or session writes are queued, because the old
-/// connection's last messages may be behind them; but no longer than this.
+/// The longest wait of a takeover. The wait is extended while the old edge's publishes are being committed or session
+/// writes are queued, because the old connection's last messages may be behind them.
 const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
-/// Binds that go on in one turn. The loss of an edge may end the waits of thousands at once, and no heartbeat is answered
-/// during a turn.
+/// The most Binds that advance in one turn. The loss of an edge may end the waits of thousands at once, and the leader
+/// responds to no heartbeat during a turn.
 const ADVANCED_TOGETHER_MAX: usize = 64;
 
-/// Whose Bind it is.
+/// The terminal that a Bind is for.
 pub(super) type Key = (AppId, TerminalId);
 
-/// A Bind, and where its answer goes.
+/// A Bind request, with the link and request id for its reply.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) link: LinkId,
     pub(super) edge: NodeId,
     pub(super) request: u64,
     pub(super) bind: Bind,
-    /// If its will is subject to the rules.
+    /// The ACL rules that the login has added, if the will is subject to ACL rules.
     pub(super) own_rules: Option<Box<OwnRules>>,
-    /// The binding whose end it has ordered before it was postponed, and on which link.
+    /// The binding that this Bind asked an edge to close before it was postponed, and the link used for that.
     pub(super) ordered: Option<(Epoch, LinkId)>,
 }
 
@@ -49,26 +49,26 @@ impl Asked {
     }
 }
 
-/// The Bind under way for one terminal. Others only read it, until it is finished.
+/// The Bind in progress for one terminal. Other modules only read it until it is finished.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) asked: Asked,
-    /// The one that comes after it.
+    /// The Bind queued behind this one.
     pub(super) next: Option<Asked>,
     pub(super) stage: Stage,
-    /// What the connection that it takes over had written and not got acknowledged.
+    /// The deliveries that the old connection had written and the terminal had not acknowledged.
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
-    /// The binding that its edge has let go of for this one.
+    /// The epoch of the old binding, once its edge has confirmed closing it.
     pub(super) taken_over: Option<Epoch>,
-    /// Its wait has timed out while receipts of the last connection may still come from its own edge.
+    /// Whether the wait timed out while this Bind's own edge may still send receipts of the last connection.
     pub(super) overlaps: bool,
-    /// Whether it has stopped waiting for any edge.
+    /// Whether a wait for any edge has timed out.
     pub(super) has_timed_out: bool,
-    /// The last of the [losses](super::losses) that it follows, once it waits for them.
+    /// The last of the [losses](super::losses) that must be applied first, once the Bind waits for them.
     pub(super) loss: Option<LossNo>,
     /// The subscriptions of a large session that have been read so far.
     listing: Option<Box<Listing>>,
-    /// Its terminal was cut off and is no longer, so OpenSession must be proposed again.
+    /// Whether the terminal's cut-off has just ended, so that `OpenSession` must be proposed again.
     is_freed: bool,
     deadline_ms: u64,
 }
@@ -81,7 +81,7 @@ pub(super) enum Stage {
     TakingOver { from: NodeId, epoch: Epoch },
     /// The old edge lost its link before it responded. The Bind starts over, because it may have to be postponed.
     Interrupted,
-    /// Receipts of these edges must be applied up to here.
+    /// Each of these edges' receipts must be applied up to this sequence number.
     AwaitingReceipts(Vec<(NodeId, u64)>),
     /// OpenSession is being committed. The previous binding is kept here, because a temporary number may be freed with
     /// the old session, and then cannot be used to find that binding.
@@ -92,7 +92,7 @@ pub(super) enum Stage {
 #[derive(Debug, Default)]
 struct Progress {
     applied: u64,
-    /// Binds that wait for more of them, by the last one they need.
+    /// The Binds that wait for more receipts, by the last sequence number that they need.
     awaited: BTreeMap<u64, Vec<Key>>,
     publishes: PublishLane,
 }
@@ -114,17 +114,17 @@ impl PublishLane {
 #[derive(Debug, Default)]
 pub(super) struct BindQueue {
     jobs: BTreeMap<Key, Job>,
-    /// Those that wait for an edge to let go of a binding, by its epoch.
+    /// The Binds that wait for an edge to close a binding, by that binding's epoch.
     taking_over: BTreeMap<Epoch, Key>,
-    /// Those that may have nothing more to wait for, each about once; some may be gone.
+    /// The Binds whose wait may have ended. An entry may be a duplicate, or name a finished Bind.
     going_on: VecDeque<Key>,
-    /// Those whose sessions cannot be resumed until deferred work has settled their terminals' pushes.
+    /// The Binds whose sessions cannot be resumed until deferred work has settled their terminals' pushes.
     cut_off: BTreeMap<TerminalNo, Key>,
-    /// Those that wait until this loss and all before it are applied.
+    /// The Binds that wait until this loss and all before it are applied.
     after_losses: BTreeMap<LossNo, Vec<Key>>,
-    /// Of the edges that were greeted and have not ended.
+    /// The progress of each edge, from its greeting until its incarnation ends.
     receipts: BTreeMap<NodeId, Progress>,
-    /// Until then, session writes count as queued.
+    /// The monotonic time until which session writes count as queued.
     sessions_wait_until_ms: u64,
     epoch_counter: u64,
 }
@@ -153,7 +153,7 @@ impl BindQueue {
         None
     }
 
-    /// `old`: the binding whose edge was asked to let go. Returns whether there is nothing to wait for.
+    /// Starts a Bind, and returns whether it need not wait. `old` is the binding that its edge was asked to close.
     pub(super) fn begin(&mut self, now: Now, key: &Key, asked: Asked, old: Option<Binding>) -> bool {
         let (edge, seq) = asked.own_receipts();
         let stage = match old {
@@ -185,7 +185,7 @@ impl BindQueue {
         is_admitted
     }
 
-    /// Who waits for this edge to let go of which binding.
+    /// Returns the Binds that wait for this edge to close a binding, each with that binding's epoch.
     pub(super) fn taking_over_from(&self, from: NodeId) -> Vec<(Key, Epoch)> {
         let waits = |(epoch, key): &(&Epoch, &Key)| {
             self.jobs.get(key).is_some_and(|job| job.stage == Stage::TakingOver { from, epoch: **epoch })
@@ -193,7 +193,7 @@ impl BindQueue {
         self.taking_over.iter().filter(waits).map(|(epoch, key)| (key.clone(), *epoch)).collect()
     }
 
-    /// An edge closed the connection of a binding that was taken over, kicked or revoked. Returns who waited for that.
+    /// Records that an edge has closed a connection at the leader's request. Returns the Bind that waited for that.
     pub(super) fn unbound(
         &mut self,
         now: Now,
@@ -226,7 +226,7 @@ impl BindQueue {
         true
     }
 
-    /// See [`Stage::Opening`].
+    /// Moves a Bind to [`Stage::Opening`].
     pub(super) fn opening(&mut self, key: &Key, bound: Option<(Who, Epoch)>) {
         if let Some(job) = self.jobs.get_mut(key) {
             job.stage = Stage::Opening(bound);
@@ -241,7 +241,7 @@ impl BindQueue {
         }
     }
 
-    /// Takes the listing of a Bind if it is complete, or if it is not.
+    /// Takes the listing of a Bind if its completeness equals `is_complete`.
     pub(super) fn take_listing(&mut self, key: &Key, is_complete: bool) -> Option<Box<Listing>> {
         self.jobs.get_mut(key)?.listing.take_if(|listing| listing.is_complete() == is_complete)
     }
@@ -280,7 +280,7 @@ impl BindQueue {
         }
     }
 
-    /// The binding that a Bind is replacing has got a temporary number.
+    /// Records that the binding that a Bind is replacing has been given a temporary number.
     pub(super) fn numbered(&mut self, key: &Key, no: TerminalNo) {
         if let Some(Job { stage: Stage::Opening(Some((who, _))), .. }) = self.jobs.get_mut(key) {
             *who = Who::Numbered(no);
@@ -300,7 +300,7 @@ impl BindQueue {
         Epoch { term, counter: self.epoch_counter }
     }
 
-    /// Some of those that may have nothing more to wait for.
+    /// Takes one turn's batch of the Binds whose wait may have ended.
     pub(super) fn next_turn(&mut self) -> Vec<Key> {
         let some = self.going_on.len().min(ADVANCED_TOGETHER_MAX);
         self.going_on.drain(..some).collect()
@@ -315,7 +315,7 @@ impl BindQueue {
         self.sessions_wait_until_ms = now.mono_ms + TAKEOVER_WAIT_MS;
     }
 
-    /// Bounded waiting: after it, at worst the terminal gets again what it has (at most its in-flight window).
+    /// Ends the waits that have timed out. At worst, the terminal then receives its in-flight window twice.
     pub(super) fn expire_waits(&mut self, now: Now) {
         for (key, job) in &mut self.jobs {
             if job.deadline_ms > now.mono_ms {
@@ -371,7 +371,7 @@ impl BindQueue {
         }
     }
 
-    /// Receipts of an edge were applied up to here: some binds may go on.
+    /// Records that an edge's receipts are applied up to `upto`, and queues the Binds that waited for them.
     pub(super) fn receipts_applied(&mut self, node: NodeId, upto: u64) {
         let Some(receipts) = self.receipts.get_mut(&node) else { return };
         receipts.applied = receipts.applied.max(upto);
@@ -379,7 +379,7 @@ impl BindQueue {
         self.going_on.extend(std::mem::replace(&mut receipts.awaited, later).into_values().flatten());
     }
 
-    /// An edge lost its link: nothing more will come from it.
+    /// Ends all waits for an edge that has lost its link.
     pub(super) fn edge_unlinked(&mut self, lost: NodeId) {
         for (key, job) in &mut self.jobs {
             match &mut job.stage {

@@ -16,22 +16,22 @@ use raft_store::{Command, CommandBody};
 use super::{context::Context, edges::Edges, event::LinkId, output::Waiting};
 use crate::BridgePlace;
 
-/// Between two log lines about the same kind of loss of one bridge.
+/// The shortest interval between two log lines about the same kind of loss of one bridge.
 const LOG_EVERY_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Bridges {
     places: BTreeMap<TerminalId, (NodeId, Option<BridgeState>)>,
-    /// What these links know.
+    /// The placement that was sent last, and the links that have received it.
     told: (Vec<(Placed, BridgeSetup)>, BTreeSet<LinkId>),
-    /// The last of each bridge.
+    /// The latest report of each bridge.
     reports: BTreeMap<TerminalId, BridgeReport>,
     /// For each bridge and kind of loss: the count that was logged, and when.
     logged: BTreeMap<TerminalId, BTreeMap<Loss, (u64, u64)>>,
 }
 
 impl Bridges {
-    /// A new leader learns from this where they run.
+    /// Records the bridge states that an edge reports, from which a new leader also learns where bridges run.
     pub(super) fn reported(&mut self, edge: NodeId, states: Vec<BridgeState>) {
         for state in states {
             let (place, known) = self.places.entry(state.terminal.clone()).or_insert((edge, None));
@@ -41,7 +41,7 @@ impl Bridges {
         }
     }
 
-    /// With the edges that are to run them.
+    /// Returns each placed bridge with its edge, state and latest report.
     pub(super) fn states(&self) -> Vec<BridgePlace> {
         let place = |(terminal, (edge, state)): (&TerminalId, &(NodeId, Option<BridgeState>))| BridgePlace {
             terminal: terminal.clone(),

@@ -19,24 +19,24 @@ use super::{
     quotas::AppQuotas,
 };
 
-/// Heartbeats are answered only if leadership was confirmed this recently: an isolated leader renews no lease.
+/// The leader responds to heartbeats only this long after a confirmation, so an isolated leader renews no lease.
 pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() as u64;
 
 #[derive(Debug)]
 pub(super) struct Cluster {
-    /// The level and the setting `publish-ttl`, as the tables had them last.
+    /// The level and the setting `publish-ttl`, as last read from the tables.
     agreed: (Level, u64),
-    /// The settings as the tables had them last.
+    /// The settings, as last read from the tables.
     settings: Arc<SharedSettings>,
     /// What edges serve for ACME, if the cluster has ever used it.
     public_tls: Option<PublicTls>,
-    /// When this node certainly led, last.
+    /// The monotonic time at which a quorum last confirmed this leader.
     confirmed_ms: Option<u64>,
-    /// Where each edge was told that its terminals may go.
+    /// The redirect addresses that were last sent to each edge.
     peers: BTreeMap<NodeId, Vec<(ListenerKind, String)>>,
-    /// Of each edge's last heartbeat.
+    /// The counters from each edge's last heartbeat.
     stats: BTreeMap<NodeId, Stats>,
-    /// Of the whole cluster, as of the last tick.
+    /// The cluster's totals, as of the last tick.
     sum: Stats,
 }
 
@@ -53,12 +53,12 @@ impl Cluster {
         }
     }
 
-    /// The time to live of a PUBLISH without expiry, in milliseconds.
+    /// Returns the time to live of a PUBLISH without expiry, in milliseconds.
     pub(super) fn publish_ttl(&self, cx: &Context) -> u64 {
         publish_lifetime_ms(self.agreed.1, cx.term.settings.ttl_max_ms)
     }
 
-    /// On a new link an edge has been told nothing.
+    /// Sends the level, quotas and public certificate on an edge's new link, and forgets which peers it was sent.
     pub(super) fn edge_welcomed(
         &mut self,
         cx: &mut Context,
@@ -76,7 +76,7 @@ impl Cluster {
         self.stats.remove(&node);
     }
 
-    /// Follows what the control group has agreed on.
+    /// Reads the level, settings and public certificate from the tables, and sends the changes to the edges.
     pub(super) fn follow_agreement(&mut self, cx: &mut Context, edges: &Edges, quotas: &mut AppQuotas) {
         let (level, _) = std::mem::replace(&mut self.agreed, (cx.tables.level(), cx.tables.publish_ttl_ms()));
         if level != self.agreed.0 {
@@ -118,10 +118,10 @@ impl Cluster {
         }
     }
 
-    /// Tells each edge where else its terminals may go, if that has changed.
+    /// Sends each live edge the addresses to which it can redirect terminals, if they have changed.
     pub(super) fn tell_peers(&mut self, out: &mut Output, edges: &Edges) {
         let takes_terminals = |edge: &Edge| edge.takes_terminals() && !edge.addresses.mqtt.is_empty();
-        // Edges that do not say what is spoken there nearly always mean TCP, and told everybody so.
+        // Older edges do not report their listener's kind. It is nearly always TCP, and every edge is sent it.
         let first = |edge: &Edge| (ListenerKind::Tcp, edge.addresses.mqtt.clone());
         let all: Vec<(NodeId, _, Vec<_>)> = edges
             .iter()
@@ -152,7 +152,7 @@ impl Cluster {
         self.confirmed_ms = self.confirmed_ms.max(Some(at_ms));
     }
 
-    /// Answered only by who led a moment ago.
+    /// Records an edge's counters, and acknowledges its heartbeat if a quorum has confirmed this leader recently.
     pub(super) fn heartbeat(
         &mut self,
         cx: &mut Context,
@@ -169,7 +169,7 @@ impl Cluster {
         }
     }
 
-    /// Sums up the counters of all linked edges; what is in the tables, [`Cluster::count_totals`] adds.
+    /// Sums the counters of all live edges. [`Cluster::count_totals`] adds the totals from the tables.
     pub(super) fn sum_stats(&mut self, edges: &Edges) {
         let linked = edges.iter().filter(|(_, edge)| edge.is_live());
         let mut sum = Stats::default();

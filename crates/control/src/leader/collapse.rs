@@ -19,12 +19,12 @@ use super::{
     withheld::{Replaced, Withheld},
 };
 
-/// Rows of the index that one command goes through.
+/// The most index rows that one command processes.
 const ROWS_PER_COLLAPSE: usize = 256;
-/// Bytes of who has older pushes in flight in one command, unless it is one push: fewer rows otherwise.
+/// The most bytes of in-flight sets in one command. A larger command is rebuilt with fewer rows, down to one.
 const COLLAPSE_LEN_MAX: usize = 512 * 1024;
 
-/// A push has older ones to replace: proposes a part of that. From here on nobody else is handed those.
+/// Proposes the next part of the collapse by push `by`, and withholds the replaced pushes until its result is known.
 pub(super) fn begin(cx: &mut Context, flight: &InFlightPushes<'_>, withheld: &mut Withheld, by: PushId) {
     if withheld.is_collapsing(by) || !flight.is_known() {
         return; // under way, or found again by the task
@@ -32,8 +32,8 @@ pub(super) fn begin(cx: &mut Context, flight: &InFlightPushes<'_>, withheld: &mu
     propose(cx, flight, withheld, by, &[]);
 }
 
-/// Marks whose hint was lost, or whose proposal was: also those of an earlier leader. What is not dispatched yet
-/// replaces others when it is. Looks at the oldest `limit` marks, and returns whether the next should follow at once.
+/// Starts the collapses that are marked in the tables but whose hint or proposal was lost, also by an earlier leader.
+/// Dispatch starts those of later pushes. Reads the oldest `limit` marks, and returns whether to read more at once.
 pub(super) fn begin_marked(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,
@@ -48,7 +48,7 @@ pub(super) fn begin_marked(
     is_full && marked.iter().any(|by| withheld.is_collapsing(*by))
 }
 
-/// `before`: from whom an earlier proposal, which may still be committed, takes what back. They were handed it no more.
+/// Proposes one part. `before` is what has stayed withheld for an earlier proposal whose outcome is unknown.
 fn propose(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,
@@ -81,7 +81,7 @@ fn propose(
     }
 }
 
-/// A part is committed, or not. Returns what was withheld for it.
+/// Handles the result of proposing one part. Returns the pushes that were withheld for it.
 pub(super) fn answered(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,
@@ -95,7 +95,7 @@ pub(super) fn answered(
             replaced.iter().for_each(|(push, _)| ask_about(cx, flight, *push));
             begin(cx, flight, withheld, by);
         }
-        // It may still be committed, with who had them then: nobody else is handed them before that is certain.
+        // The command may still be committed with its in-flight sets, so keep withholding until a retry is applied.
         Err(ProposeError::Unknown(_)) => propose(cx, flight, withheld, by, &replaced),
         // The periodic task proposes again.
         Err(_) => {}
@@ -103,7 +103,7 @@ pub(super) fn answered(
     replaced
 }
 
-/// Asks the edges about those who have a replaced push in flight.
+/// Asks the edges to withdraw a replaced push from the terminals that have it in flight.
 pub(super) fn ask_about(cx: &mut Context, flight: &InFlightPushes<'_>, push: PushId) {
     let set = cx.tables.collapsing(push);
     if set.is_empty() || !flight.is_known() {

@@ -12,13 +12,13 @@ use super::{event::Now, output::Output, timeouts::Timeouts, timings::Timings};
 pub struct Settings {
     /// The longest time that a PUBLISH stays deliverable, milliseconds.
     pub ttl_max_ms: u64,
-    /// Milliseconds settled pushes are kept.
+    /// How long settled pushes are kept, in milliseconds.
     pub retention_ms: u64,
-    /// The same for the messages that terminals publish.
+    /// How long settled messages that terminals have published are kept, in milliseconds.
     pub publish_retention_ms: u64,
-    /// Milliseconds deltas of receipt streams are kept.
+    /// How long the deltas of receipt streams are kept, in milliseconds.
     pub receipts_retention_ms: u64,
-    /// Bytes of them that an app may keep.
+    /// The most bytes of deltas that are kept for one app.
     pub receipts_bytes_max: u64,
     /// How long the leader waits for edges.
     pub timeouts: Timeouts,
@@ -29,13 +29,13 @@ pub struct Settings {
 pub(super) struct Term {
     pub(super) leader: NodeId,
     pub(super) number: u64,
-    /// The last push before this term. What is newer was handed out by this leader alone.
+    /// The last push accepted before this term. Only this leader has dispatched later ones.
     pub(super) inherited: PushId,
-    /// As of the last [`Context::read_settings`].
+    /// The settings as of the last [`Context::read_settings`].
     pub(super) settings: Settings,
 }
 
-/// It holds no machine and decides nothing.
+/// The state that the leader's state machines share. It contains none of them, and makes no decisions.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) now: Now,

@@ -36,27 +36,27 @@ use super::{
     withheld::{Offer, Withheld},
 };
 
-/// Most pushes read from the tables in one rescan.
+/// The most pushes that a rescan reads from the tables at once.
 const RESCAN_MAX: usize = 1_024;
 
-/// How far pushes have been handed out.
+/// The progress of dispatch.
 #[derive(Debug)]
 pub(super) struct Dispatch {
     last: PushId,
-    /// The next push is being taken back, or `awaits_record` is set: dispatch goes on when that is decided.
+    /// Whether dispatch is stopped, because the next push is withheld or `awaits_record` is set.
     waits: bool,
     /// The next push is for a terminal that is not recorded as connected yet.
     awaits_record: bool,
     /// Every hint up to this push has arrived or is lost. A rescan stops here: later pushes would overtake the QoS 0
     /// messages between them, which are in no table.
     hinted: PushId,
-    /// Hints up to this push may name terminals from which it was taken back since, or that have opted out.
+    /// Hints up to this push may name terminals for which it has since been cancelled, or that have opted out.
     outdated: PushId,
     /// Terminals that were bound while the hints up to a push were on their way. Their old session may have ended since
     /// those hints were made. Only the second set grows, so that the first is forgotten even under steady load.
     bound_early: [(PushId, TerminalSet); 2],
-    /// What is sent when dispatch has passed a push, and before the next; by that push. Bounded by what edges may have
-    /// under way in their lanes and as requests.
+    /// The items to send between a push and the next, in the order of that push. Bounded by the commands and requests
+    /// that edges may have outstanding.
     following: VecDeque<(PushId, Following)>,
     pub(super) precedence: Precedence,
     pub(super) quiet: QuietGate,
@@ -65,7 +65,7 @@ pub(super) struct Dispatch {
     unsent: BTreeMap<NodeId, TerminalSet>,
 }
 
-/// What has a position among the pushes, and is in no table.
+/// An item that is ordered among the pushes, but not stored in the tables.
 #[derive(Debug)]
 enum Following {
     Frame(LinkId, Box<Deliver>),
@@ -136,7 +136,7 @@ impl Dispatch {
         self.follow(push, Following::Frame(link, Box::new(frame)));
     }
 
-    /// Answers a publish right behind its position.
+    /// Queues the response to a publish, to be sent right after the push at `position`.
     pub(super) fn answer_after(
         &mut self,
         position: PushId,
@@ -180,7 +180,7 @@ impl Dispatch {
     }
 }
 
-/// What handing out a push reads and changes.
+/// The state that dispatching a push borrows.
 pub(super) struct Dispatcher<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) state: &'a mut Dispatch,
@@ -210,7 +210,7 @@ impl Dispatcher<'_> {
         self.dispatch(push);
     }
 
-    /// A QoS 0 message was committed.
+    /// Queues a committed QoS 0 message at its position among the pushes.
     pub(super) fn relayed(&mut self, relayed: Box<RelayedMessage>) {
         let position = relayed.position;
         self.state.hinted = self.state.hinted.max(position);
@@ -223,7 +223,7 @@ impl Dispatcher<'_> {
         self.state.follow(before(position), Following::Relayed(publisher, relayed));
     }
 
-    /// Sends what has waited for the pushes dispatched so far. While delivery is paused, nothing waits.
+    /// Sends the items that waited for the pushes dispatched so far, or all items while delivery is paused.
     pub(super) fn send_due(&mut self) {
         self.send_upto(if self.cx.is_delivery_paused { PushId(u64::MAX) } else { self.state.last });
     }
@@ -269,7 +269,7 @@ impl Dispatcher<'_> {
         self.rescan_until(self.state.hinted);
     }
 
-    /// Ends early at a push that is being taken back.
+    /// Dispatches the pushes up to `last` from the tables. Stops early at a push that must wait.
     fn rescan_until(&mut self, last: PushId) {
         while self.state.last < last && !self.state.waits && !self.cx.is_delivery_paused {
             let (pushes, looked_upto) = self.cx.tables.accepted_after(self.state.last, last, RESCAN_MAX);
@@ -278,7 +278,7 @@ impl Dispatcher<'_> {
                 self.dispatch_late(push);
             }
             if !self.state.waits {
-                // What is not in the tables had no audience, or is purged already.
+                // The ids that were not returned have nothing left to deliver.
                 self.state.last = self.state.last.max(looked_upto);
             }
         }
@@ -308,7 +308,7 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// In order: where it is being decided whether a push is taken back, those behind it wait too.
+    /// Dispatches the next push. If it must wait, all later pushes wait too, which keeps the order.
     fn dispatch(&mut self, push: &AcceptedPush) {
         self.state.awaits_record |= self.flight.roster.connected.holds_back(&self.cx.tables, &push.pending);
         self.state.waits |= self.state.awaits_record || self.withheld.is_from_any(push.of, &push.pending);
@@ -330,8 +330,8 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// The command that expires a push names who has it in flight, so nobody may get it once that command can have been
-    /// built. Only the leader's clock can tell: an edge's estimate of it may lag.
+    /// Returns whether a push has expired. The command that expires it lists the terminals that have it in flight, so
+    /// no other may get it once that command can have been built. An edge's estimate of the leader's clock may lag.
     fn has_expired(&self, expires_at_ms: LeaderMs) -> bool {
         expires_at_ms.0 <= self.cx.now.wall_ms
     }
@@ -349,7 +349,7 @@ impl Dispatcher<'_> {
                 Some(edge) if edge.is_restoring() => *self.state.unsent.entry(node).or_default() |= &targets,
                 _ => {}
             }
-            // An edge does not keep what it is sent for a single terminal.
+            // An edge does not cache a message that it is sent for a single terminal.
             if targets.len() != 1 {
                 kept_by.insert(node);
             }
@@ -369,8 +369,8 @@ impl Dispatcher<'_> {
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
     }
 
-    /// The message, if it travels with its push to this edge. A push without audience is not stored, so nobody could fetch
-    /// it; and best-effort subscribers have no queue that would keep its place meanwhile.
+    /// Returns the message if it is sent to this edge along with its push. A push without audience is not stored, so it
+    /// cannot be fetched; and best-effort subscribers have no queue that would keep its place during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
         let is_shown = || push.shown && self.relay.showing(*app, topic).any(|showing| showing == node);
@@ -378,8 +378,8 @@ impl Dispatcher<'_> {
             .then_some(&push.message)
     }
 
-    /// It is decided whether `push` is taken back. What was not dispatched is, as the tables have it now: a hint may be
-    /// older than that.
+    /// Continues dispatch once `push` is not withheld any more. The remaining pushes are read from the tables, because
+    /// their hints may be outdated.
     pub(super) fn decided(&mut self, push: PushId) {
         let is_ahead = self.cx.tables.dispatched_as(push).iter().any(|id| *id > self.state.last);
         if self.state.waits || is_ahead {
@@ -400,9 +400,9 @@ impl Dispatcher<'_> {
         self.catch_up();
     }
 
-    /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on
-    /// ordinary ones. With an empty part where only best-effort subscribers match; their edges are told
-    /// first who must get no copy.
+    /// Returns each edge's targets: the live terminals and, for an urgent push, also those that are catching up. An
+    /// edge with only best-effort subscribers gets an empty set. Edges with such subscribers are first sent the
+    /// terminals that must get no best-effort copy.
     fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();

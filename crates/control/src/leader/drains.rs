@@ -24,22 +24,22 @@ use super::{
 };
 use crate::{DrainInfo, DrainState, Moves, RebalanceInfo};
 
-/// The end of a rebalance is proposed again after so long: a proposal may fail.
+/// The interval at which the end of a rebalance is proposed again, because a proposal may fail.
 const END_AGAIN_AFTER_MS: u64 = 2_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Drains {
-    /// As the tables had them last.
+    /// The orders, as last read from the tables.
     orders: Orders,
     pace: Pace,
-    /// The edges that took terminals at the last tick.
+    /// The edges that accepted terminals at the last tick.
     takers: BTreeMap<NodeId, Load>,
-    /// Of each edge with a rate, and of the rebalance (`None`): thousandths of a terminal that it has not used.
+    /// The unused rate allowance of each drained edge and of the rebalance (`None`), in thousandths of a terminal.
     credits: BTreeMap<Option<NodeId>, u64>,
     rebalance: Option<Rebalance>,
 }
 
-/// It ends because no edge gives up more than its excess at the start, wherever those terminals turn up.
+/// A rebalance in progress. It ends even if terminals come back, because no edge sheds more than its initial excess.
 #[derive(Debug)]
 struct Rebalance {
     since_ms: u64,
@@ -48,7 +48,7 @@ struct Rebalance {
 }
 
 impl Drains {
-    /// Tells each edge whether it is drained, if that has changed.
+    /// Reads the orders from the tables, and notifies each edge whose drained state has changed.
     pub(super) fn follow(&mut self, cx: &mut Context, edges: &mut Edges) {
         self.orders = cx.tables.orders();
         let is_suspended = self.is_suspended(edges);
@@ -81,7 +81,7 @@ impl Drains {
         }
     }
 
-    /// How the drains and the rebalance stand.
+    /// Returns the progress of the drains and the rebalance.
     pub(super) fn moves(&mut self, cx: &mut Context, roster: &mut Roster) -> Moves {
         self.follow(cx, &mut roster.edges);
         self.forget_ended(roster);
@@ -144,12 +144,12 @@ impl Drains {
         let before = std::mem::replace(&mut self.takers, takers(roster));
         let both =
             self.takers.iter().filter_map(|(node, now)| Some((before.get(node)?.terminals, now.terminals)));
-        // Edges that give up their excess lose what the others gain.
+        // Count only gains: in a rebalance, the fuller edges lose what the others gain.
         let gained = both.map(|(before, now)| now.saturating_sub(before));
         self.pace.arrived(cx.now.mono_ms, gained.sum());
     }
 
-    /// None while an edge has no link: its terminals may be on their way too.
+    /// Returns how many terminals may be sent away now: 0 while an edge is not live, as its own may be moving too.
     fn allowance(&mut self, cx: &Context, edges: &Edges) -> u64 {
         let allowed = self.pace.allowance(cx.now.mono_ms);
         if edges.all_live() { allowed.min(room(&self.takers).saturating_sub(self.pace.away())) } else { 0 }
@@ -165,7 +165,7 @@ impl Drains {
             let rate = self.orders.drains.get(node).filter(|_| !stops).map_or(0, |order| order.rate);
             wanted.insert(*node, self.within_rate(Some(*node), rate, *terminals));
         }
-        // At least one for each edge, so that whoever is refused at an empty one is spread by load too.
+        // At least one per edge, so that the terminals that an empty drained edge refuses are also spread by load.
         let coming = leaving.values().sum::<u64>().max(self.takers.len() as u64);
         let to = destinations(edges, &self.takers, coming, 1);
         for (node, count) in divide(self.allowance(cx, edges), &wanted) {
@@ -180,7 +180,7 @@ impl Drains {
         let begin =
             || Rebalance { since_ms: order.since_ms, left: excess(edges, &self.takers), end_at_ms: 0 };
         let mut rebalance = self.rebalance.take().unwrap_or_else(begin);
-        // Nobody is moved to an edge that has as many, by now, as the one it leaves.
+        // An edge stops shedding once a move would not make the loads more even.
         let fewest = self.takers.values().filter(|load| load.room() > 0).map(|load| load.terminals).min();
         let is_fuller =
             |node: &NodeId| self.takers.get(node).zip(fewest).is_some_and(|(it, n)| it.terminals > n + 1);
@@ -204,7 +204,7 @@ impl Drains {
         self.rebalance = Some(rebalance);
     }
 
-    /// How many of `wanted` a rate allows in this tick. Whole terminals are not saved up.
+    /// Returns how many of `wanted` the rate allows in this tick. Only fractions carry over. A rate of 0 is unlimited.
     fn within_rate(&mut self, of: Option<NodeId>, rate: u32, wanted: u64) -> u64 {
         if rate == 0 {
             return wanted;
@@ -233,15 +233,15 @@ fn room(takers: &BTreeMap<NodeId, Load>) -> u64 {
     takers.values().map(|load| load.room()).fold(0, u64::saturating_add)
 }
 
-/// Of the edges that can be asked to give it up.
+/// Returns the excess of each edge whose level supports `SendAway`.
 fn excess(edges: &Edges, takers: &BTreeMap<NodeId, Load>) -> BTreeMap<NodeId, u64> {
     let loads: Vec<_> = takers.values().copied().collect();
     let can_be_asked = |node| edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_2));
     takers.keys().copied().zip(pace::excess(&loads)).filter(|(node, _)| can_be_asked(*node)).collect()
 }
 
-/// The listeners of edges with room, by their shares of who is coming. With a `least` weight, the fullest edge is still
-/// named to terminals that need a kind of listener which it alone has.
+/// Returns the listeners of edges with room, weighted by their share of the `coming` terminals. A `least` weight above
+/// 0 keeps the fullest edge in the list, for terminals that need a kind of listener that only it has.
 fn destinations(edges: &Edges, takers: &BTreeMap<NodeId, Load>, coming: u64, least: u64) -> Vec<Destination> {
     let loads: Vec<_> = takers.values().copied().collect();
     let mut all = Vec::new();
@@ -253,7 +253,7 @@ fn destinations(edges: &Edges, takers: &BTreeMap<NodeId, Load>, coming: u64, lea
     all
 }
 
-/// `allowed` in proportion to what each wants, and to none more than that.
+/// Divides `allowed` among the edges in proportion to `wanted`. No edge gets more than it wants.
 fn divide(allowed: u64, wanted: &BTreeMap<NodeId, u64>) -> Vec<(NodeId, u64)> {
     let mut all: u64 = wanted.values().sum();
     let mut allowed = allowed.min(all);

@@ -18,29 +18,29 @@ use super::{
     event::{Caller, LinkId},
 };
 
-/// While the second one asks again and again, the log says so this often.
+/// The shortest interval between two warnings about a second process that keeps retrying.
 const TOLD_EVERY_MS: u64 = 60_000;
 
-/// A process that said Hello.
+/// An edge process that has sent `Hello`.
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) link: LinkId,
     pub(super) caller: Caller,
     pub(super) hello: Hello,
-    /// Told right after Hello.
+    /// The program version, which the edge sends right after `Hello`.
     pub(super) version: Option<String>,
 }
 
-/// The second process of one node id, if there is one.
+/// The second process with an edge's node id, if there is one.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateEdge {
     held: Option<Process>,
-    /// When the log was last told of one.
+    /// The monotonic time of the last warning.
     told_ms: Option<u64>,
 }
 
 impl DuplicateEdge {
-    /// Returns the link of the process that was held until now.
+    /// Holds a process, and returns the link of the one that it displaces.
     pub(super) fn hold(&mut self, process: Process) -> Option<LinkId> {
         self.held.replace(process).map(|older| older.link)
     }
@@ -55,13 +55,12 @@ impl DuplicateEdge {
         self.held.take_if(|process| process.link == link);
     }
 
-    /// The first process is gone.
+    /// Takes the held process, to replace a first process that has lost its link.
     pub(super) fn take(&mut self) -> Option<Process> {
         self.held.take()
     }
 
-    /// Refuses the held process, because the first one is alive, with this incarnation and address. Returns the closed
-    /// link.
+    /// Refuses the held process, because the first one, with incarnation `life`, is alive. Returns the closed link.
     pub(super) fn refuse(
         &mut self,
         cx: &mut Context,

@@ -43,9 +43,9 @@ use super::{
 
 /// How often edges send heartbeats.
 pub(super) const HEARTBEAT_MS: u64 = 500;
-/// A link on which nothing was heard for this long is closed. Its edge, which is without answers, has given it up before.
+/// The silence after which a link is closed. The edge, which gets no responses, has abandoned the link by then.
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
-/// A tick this late says that this process stood still: meanwhile it could not hear anybody.
+/// A gap this long between ticks means that this process was stalled, and could not receive frames.
 const STOOD_STILL_MS: u64 = 1_000;
 /// The longest host name, with a port.
 const ADDRESS_CHARS_MAX: usize = 260;
@@ -55,23 +55,23 @@ const ADDRESS_CHARS_MAX: usize = 260;
 pub(super) struct Edge {
     pub(super) incarnation: Incarnation,
     pub(super) addresses: NodeAddresses,
-    /// As it said; older ones do not.
+    /// The listeners that the edge has announced. Older edges announce none.
     listeners: Option<Vec<(ListenerKind, String)>>,
     /// From [`EdgeControl::Served`] on the present link. Empty if all listeners are served.
     served: Vec<(ListenerKind, bool)>,
     /// What the edge serves for ACME, as reported on the present link.
     pub(super) public_tls: PublicTlsReport,
-    /// As it said; older ones do not.
+    /// The program version that the edge has reported. Older edges report none.
     pub(super) version: Option<String>,
     pub(super) link: Option<LinkId>,
-    /// Who opened it, or the last one.
+    /// The peer of the current link, or else of the last one.
     pub(super) caller: Caller,
     pub(super) draining: bool,
-    /// As it said, or was told since.
+    /// The edge's last report of whether it accepts terminals, updated by the drain orders sent since.
     pub(super) intake: Intake,
     /// The monotonic time at which the edge is declared dead, if it has no link.
     pub(super) lost_at_ms: u64,
-    /// When its last control frame came, in monotonic time.
+    /// The monotonic time of the edge's last control frame.
     heard_ms: u64,
     /// One lease after the edge last resumed, in monotonic time.
     just_resumed_until_ms: u64,
@@ -80,7 +80,7 @@ pub(super) struct Edge {
     /// The last link on which the edge has asked for recalls.
     watching: Option<LinkId>,
     phase: Phase,
-    /// It has told this leader whom it holds, or began anew since.
+    /// Whether the edge has reported its terminals to this leader, or has started a new incarnation under it.
     pub(super) told: bool,
     /// The leader has declared this incarnation dead, and that is being committed.
     pub(super) is_ending: bool,
@@ -89,15 +89,15 @@ pub(super) struct Edge {
 
 #[derive(Debug, PartialEq)]
 enum Phase {
-    /// Known from the tables; not linked since this leader began, or link lost.
+    /// The edge has lost its link, or is in the tables and has not linked to this leader yet.
     Unlinked,
-    /// EdgeStarted is being committed.
+    /// `EdgeStarted` is being committed.
     Starting,
-    /// It is being received.
+    /// The edge is sending its resume.
     Resuming(Resume),
     /// Its resume is complete, and names these terminals. The leader [restores](super::resume) them in steps.
     Restoring(TerminalSet),
-    /// Deliveries flow.
+    /// The edge is restored, and receives deliveries.
     Live,
 }
 
@@ -163,7 +163,7 @@ impl Edge {
         matches!(&self.phase, Phase::Restoring(numbers) if numbers.contains(no))
     }
 
-    /// Whether its lanes may still bring what it has read while it had no link.
+    /// Returns whether the edge's lanes may still carry what it read from terminals while it had no link.
     pub(super) fn has_just_resumed(&self, now: Now) -> bool {
         now.mono_ms < self.just_resumed_until_ms
     }
@@ -179,7 +179,7 @@ impl Edge {
         self.speaks(Level::V0_4) || !self.is_live() || self.has_just_resumed(now)
     }
 
-    /// Its process is not about to end.
+    /// Returns whether the edge is not shutting down.
     pub(super) fn stays(&self) -> bool {
         !self.draining && !self.intake.stops
     }
@@ -189,7 +189,7 @@ impl Edge {
         self.is_live() && self.stays() && !self.intake.is_drained
     }
 
-    /// Whether terminals may be sent there.
+    /// Returns whether terminals may be redirected to this edge.
     pub(super) fn takes_terminals(&self) -> bool {
         self.is_in_service()
             && (self.served.is_empty() || self.served.iter().any(|(_, is_served)| *is_served))
@@ -210,7 +210,7 @@ impl Edge {
         Some(all.filter(|(kind, _)| !self.served.contains(&(*kind, false))).cloned().collect())
     }
 
-    /// Where terminals may be sent. Edges that do not say what is spoken there nearly always mean TCP.
+    /// Returns the listeners to which terminals may be redirected. If the edge announces none, TCP is assumed.
     pub(super) fn reached(&self) -> Vec<(ListenerKind, String)> {
         self.public_listeners().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
     }
@@ -221,7 +221,7 @@ impl Edge {
         Some(listeners.map(|(kind, address)| (kind, self.public_tls.public_address(&address))).collect())
     }
 
-    /// Its link, once deliveries flow on it.
+    /// Returns the edge's link if the edge is live.
     pub(super) fn live_link(&self) -> Option<LinkId> {
         self.link.filter(|_| self.is_live())
     }
@@ -231,17 +231,17 @@ impl Edge {
         self.watching.filter(|link| self.live_link() == Some(*link) && self.speaks(Level::V0_4))
     }
 
-    /// The sender decides: an edge is told nothing that its link has no word for.
+    /// Returns whether the link has at least this level. The sender must check this before it uses a newer frame.
     pub(super) fn speaks(&self, level: Level) -> bool {
         self.caller.level >= level
     }
 
-    /// Whether the edge understands the marks in a push of this kind. An older one takes every mark for QoS 0.
+    /// Returns whether the edge understands the marks in a push of this kind. An older one reads every mark as QoS 0.
     pub(super) fn knows_marks(&self, kind: impl FnOnce() -> Option<PushKind>) -> bool {
         self.speaks(Level::V0_3) || kind() == Some(PushKind::Topic)
     }
 
-    /// Whether the process that is linked may still run. Two cannot speak from the same address.
+    /// Returns whether the linked process may still be running beside `other`. Two processes cannot share an address.
     fn may_run_beside(&self, other: &Process) -> bool {
         self.link.is_some()
             && !self.draining
@@ -253,11 +253,11 @@ impl Edge {
 #[derive(Debug)]
 pub(super) struct Edges {
     edges: BTreeMap<NodeId, Edge>,
-    /// Includes the links of duplicate processes.
+    /// The node id of each link, including the links of duplicate processes.
     links: BTreeMap<LinkId, NodeId>,
     ticked_ms: u64,
     pub(super) losses: Losses,
-    /// No majority answers: edges are not greeted.
+    /// Whether this leader has lost contact with a quorum, in which case it greets no edges.
     cut_off: bool,
     /// See [`super::Leader::set_lease`].
     lease_until_ms: u64,
@@ -295,7 +295,7 @@ impl Edges {
         self.edges.iter().map(|(node, edge)| (*node, edge))
     }
 
-    /// The edge whose present link this is.
+    /// Returns the edge whose current link this is.
     pub(super) fn on(&self, link: LinkId) -> Option<(NodeId, &Edge)> {
         let node = self.node_of(link)?;
         self.get(node).filter(|edge| edge.link == Some(link)).map(|edge| (node, edge))
@@ -310,7 +310,7 @@ impl Edges {
         self.get(node)?.link
     }
 
-    /// Whether every edge that may hold something in flight has told so.
+    /// Returns whether every edge is live, and so has reported its pushes in flight.
     pub(super) fn all_live(&self) -> bool {
         self.edges.values().all(Edge::is_live)
     }
@@ -332,7 +332,7 @@ impl Edges {
         now.mono_ms < self.reachable_since_ms + self.timeouts.resume_grace_ms() + self.timeouts.lease_ms
     }
 
-    /// Whether every edge has told this leader whom it holds, even if it has lost its link since.
+    /// Returns whether every edge has reported its terminals to this leader, even if it has lost its link since.
     pub(super) fn all_told(&self) -> bool {
         self.edges.values().all(|edge| edge.told)
     }
@@ -342,7 +342,7 @@ impl Edges {
         self.all_told() && self.losses.are_applied()
     }
 
-    /// The links of the edges that are welcome, and what each speaks.
+    /// Returns the link and level of each edge that has been sent its `Welcome`.
     pub(super) fn welcome_links(&self) -> impl Iterator<Item = (LinkId, Level)> {
         let welcome = self.edges.values().filter(|edge| !edge.is_starting());
         welcome.filter_map(|edge| Some((edge.link?, edge.caller.level)))
@@ -356,7 +356,7 @@ impl Edges {
         self.links.keys().for_each(|link| out.close(*link));
     }
 
-    // ------------------------------------------------------------ coming
+    // ------------------------------------------------------------ linking and resuming
 
     /// Returns the process if it is to be greeted; otherwise it is held as a duplicate.
     pub(super) fn hello(&mut self, out: &mut Output, process: Process) -> Option<Process> {
@@ -417,10 +417,10 @@ impl Edges {
         None
     }
 
-    /// The edge may resume. Returns how far its receipts are applied.
+    /// Sends `Welcome`, after which the edge resumes. Returns the sequence number of its last applied receipts.
     pub(super) fn welcome(&mut self, cx: &mut Context, node: NodeId, link: LinkId) -> Option<u64> {
-        // What was refused and what is after it is sent again if its answer was lost: an edge takes what is applied for
-        // a success.
+        // The edge treats applied commands as successful. So report only those before the first refusal: the edge
+        // resends the later ones if their results were lost.
         let applied = cx.tables.edge_answered(node);
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
@@ -450,7 +450,7 @@ impl Edges {
         Some(receipts)
     }
 
-    /// Keys or revocations of API tokens have changed.
+    /// Sends the signing keys and the revocations of API tokens to every welcomed edge.
     pub(super) fn tell_keys(&self, cx: &mut Context) {
         // Keys let an edge admit terminals, so they must not precede the settings and logins of its Welcome.
         for edge in self.edges.values().filter(|edge| !edge.is_starting()) {
@@ -460,7 +460,7 @@ impl Edges {
         }
     }
 
-    /// A control frame came. Returns the edge that sent it, unless the link is no edge's, or not yet.
+    /// Records that a control frame has arrived. Returns its edge, or `None` if this is not an edge's current link.
     pub(super) fn heard(&mut self, cx: &mut Context, link: LinkId, frame: &EdgeControl) -> Option<NodeId> {
         let node = self.node_of(link)?;
         let edge = self.edges.get_mut(&node)?;
@@ -490,7 +490,7 @@ impl Edges {
         self.on(link).is_some_and(|(_, edge)| edge.link_with_metadata() == Some(link))
     }
 
-    /// Keeps what an edge tells of itself, and while it resumes, of its terminals.
+    /// Stores what an edge reports about itself and, while it resumes, about its terminals.
     pub(super) fn note(&mut self, node: NodeId, frame: EdgeControl) {
         let Some(edge) = self.edges.get_mut(&node) else { return };
         match (frame, &mut edge.phase) {
@@ -517,7 +517,7 @@ impl Edges {
         }
     }
 
-    /// The edge has told everything. `None`: it was not resuming.
+    /// Starts restoring an edge, and returns its complete resume. Returns `None` if the edge was not resuming.
     pub(super) fn resume_done(&mut self, node: NodeId) -> Option<Resume> {
         let edge = self.edges.get_mut(&node)?;
         let Phase::Resuming(resume) = &mut edge.phase else { return None };
@@ -526,7 +526,7 @@ impl Edges {
         Some(resume)
     }
 
-    /// The leader has restored everything that the edge has reported.
+    /// Makes an edge live, once the leader has restored everything that it has reported.
     pub(super) fn restored(&mut self, now: Now, node: NodeId) {
         let Some(edge) = self.edges.get_mut(&node) else { return };
         edge.phase = Phase::Live;
@@ -534,9 +534,9 @@ impl Edges {
         edge.just_resumed_until_ms = now.mono_ms + self.timeouts.lease_ms;
     }
 
-    // ------------------------------------------------------------ going
+    // ------------------------------------------------------------ draining and losing edges
 
-    /// Tells the edges that take themselves for drained and are not, and the other way round.
+    /// Sends `Drained` to each edge whose own state differs from `is_drained`.
     pub(super) fn set_drained(&mut self, out: &mut Output, is_drained: impl Fn(NodeId) -> bool) {
         for (node, edge) in &mut self.edges {
             let is_drained = is_drained(*node);
@@ -572,7 +572,7 @@ impl Edges {
         }
     }
 
-    /// The links to close with this tick. A machine that went away says nothing, and QUIC alone would wait for it much longer.
+    /// Returns the silent links, to be closed. QUIC alone would take much longer to notice that a machine is gone.
     pub(super) fn silent(&mut self, now: Now) -> Vec<(NodeId, LinkId)> {
         let ticked_ms = std::mem::replace(&mut self.ticked_ms, now.mono_ms);
         let stood_still = now.mono_ms.saturating_sub(ticked_ms) >= STOOD_STILL_MS;
@@ -605,7 +605,7 @@ impl Edges {
     pub(super) fn find_lost(&mut self, cx: &mut Context) -> Vec<(NodeId, Incarnation)> {
         if self.cut_off {
             self.reachable_since_ms = cx.now.mono_ms;
-            // They cannot link, and have as long as with a new leader when a majority is back.
+            // Edges cannot link now. Once a quorum is back, they get the same grace period as under a new leader.
             for edge in self.edges.values_mut().filter(|edge| edge.link.is_none() && !edge.draining) {
                 edge.lost_at_ms = edge.lost_at_ms.max(cx.now.mono_ms + self.timeouts.resume_grace_ms());
             }
@@ -641,7 +641,7 @@ fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
     }
 }
 
-/// Revocations first: an edge without keys takes no token.
+/// Sends the revocations and then the keys. An edge without keys accepts no token, so no revoked token gets in.
 fn tell_keys(cx: &mut Context, edge: &Edge, link: LinkId) {
     let revocations = cx.tables.revocations();
     if !revocations.is_empty() && edge.speaks(Level::V0_2) {

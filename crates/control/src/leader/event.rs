@@ -20,20 +20,20 @@ use tokio::sync::oneshot;
 
 use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves, UnregisteredFrom, UnregisteredPart};
 
-/// One link of an edge, never reused.
+/// Identifies one link of an edge. An id is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// Who opened a link, as its QUIC connection tells.
+/// The peer that opened a link, as identified by its QUIC connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// What the link speaks.
+    /// The link's protocol level.
     pub level: Level,
-    /// Where it runs; `None`: in this process.
+    /// The peer's address, or `None` if the edge runs in this process.
     pub address: Option<SocketAddr>,
 }
 
-/// Connects an applied command with what waited for it.
+/// Matches the result of a proposal to the work that waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub(super) u64);
 
@@ -48,34 +48,34 @@ impl Detour {
     }
 }
 
-/// What became of a proposal.
+/// The result of a proposal.
 pub type Answer = Result<Applied, ProposeError>;
 
-/// The time, twice: one for waits, one that all nodes share for expiry. Neither jumps.
+/// The current time on two clocks: a local one for timeouts, and log time for expiry. Neither clock jumps.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// Milliseconds since some start, monotonic.
+    /// Monotonic time, in milliseconds since an arbitrary start.
     pub mono_ms: u64,
-    /// The time of the log, in which the tables have everything.
+    /// Log time, in milliseconds. All nodes share it, and the tables store times in it.
     pub wall_ms: u64,
 }
 
-/// What the leader is told.
+/// An input to the leader.
 #[derive(Debug)]
 pub enum Event {
-    /// An edge said Hello on a new link.
+    /// An edge sent `Hello` on a new link.
     Opened(LinkId, Caller, Hello),
-    /// Another frame on an edge's control stream.
+    /// A later frame on an edge's control stream.
     Control(LinkId, EdgeControl),
-    /// A frame on its session stream.
+    /// A frame on an edge's session stream.
     Session(LinkId, SessionRequest),
-    /// A frame on its publish stream.
+    /// A frame on an edge's publish stream.
     Publish(LinkId, Publish),
-    /// A frame on its receipts stream.
+    /// A frame on an edge's receipts stream.
     Receipts(LinkId, Receipts),
-    /// A frame on its transient stream that the link's relay has left to the leader, and its place among the pushes.
+    /// A QoS 0 message that the link's relay has left to the leader, and its position among the pushes.
     Transient(LinkId, Transient, Order, Detour),
-    /// The link is gone.
+    /// The link has closed.
     LinkClosed(LinkId),
     /// A push was applied.
     Accepted(Arc<AcceptedPush>),
@@ -87,13 +87,13 @@ pub enum Event {
     Rescan(PushId),
     /// A push was cancelled.
     Cancelled(PushId),
-    /// Credentials are void.
+    /// Credentials were revoked.
     Revoked {
-        /// The app.
+        /// The app that the credentials belong to.
         app: AppId,
-        /// The terminal; absent: all.
+        /// The terminal, or `None` for all terminals of the app.
         terminal: Option<TerminalId>,
-        /// Seconds since the epoch.
+        /// The latest issue time that is revoked, in seconds since the Unix epoch.
         issued_until: u64,
     },
     /// Signing keys changed.
@@ -114,19 +114,19 @@ pub enum Event {
     AgreementChanged,
     /// Terminals of an app were deleted.
     Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
-    /// Hints of credentials or keys were lost: edges learn of them when they resume.
+    /// Hints about credentials or keys were lost. The leader closes all links, so edges catch up when they resume.
     CredentialsUnknown,
     /// Hints of registrations that ended no session were lost.
     RegistrationsUnknown,
     /// Hints of opt-outs were lost: any connected terminal may have opted out.
     OptOutsUnknown,
-    /// The answer to a proposal.
+    /// A proposal has completed with this result.
     Applied(Token, Answer),
-    /// This node was certainly leader at this (monotonic) time.
+    /// A quorum confirmed this node as the leader at this monotonic time.
     Confirmed(u64),
-    /// A question of the API.
+    /// A request from the API.
     Ask(Question),
-    /// Every [`TICK_MS`].
+    /// The timer, which fires every [`TICK_MS`].
     Tick,
 }
 
@@ -151,7 +151,7 @@ impl From<Effect> for Event {
     }
 }
 
-/// What the API asks.
+/// A request from the API. The response, if there is one, is sent on the variant's last channel.
 #[derive(Debug)]
 pub enum Question {
     /// A terminal has reported these pushes or waves to its inbox as delivered. There is no response.
@@ -160,40 +160,40 @@ pub enum Question {
     DeclinedAtInbox(TerminalNo, Vec<PushId>),
     /// A terminal has used its inbox. There is no response.
     SeenAtInbox(TerminalNo),
-    /// Where is this terminal?
+    /// Returns the edge to which a terminal is connected.
     Presence(AppId, TerminalId, oneshot::Sender<Option<NodeId>>),
-    /// Which numbered terminals are bound to any edge? `None` while some edge has not told.
+    /// Returns the numbered terminals that are bound to any edge, or `None` until every edge has reported its own.
     Online(oneshot::Sender<Option<TerminalSet>>),
-    /// End its connection; was it online?
+    /// Closes a terminal's connection, and returns whether there was one.
     Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
-    /// Recall this push.
+    /// Recalls a push.
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
-    /// Take these pushes from this terminal.
+    /// Cancels these pushes for one terminal.
     LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<Answer>),
-    /// Which pushes may these terminals have? The caller closes the first channel once it has queued the command that
-    /// changes their users.
+    /// Returns the pushes that these terminals may have received. The caller closes the first channel once it has
+    /// queued the command that changes their users.
     ChangeUsers(TerminalSet, oneshot::Sender<()>, oneshot::Sender<HandedPushes>),
-    /// Where is this terminal, and may it hold this push?
+    /// Returns a terminal's edge, and whether the push may be in flight to that terminal.
     Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
-    /// Charge a push to an app; else, for how many milliseconds it must wait.
+    /// Charges a push to its app's rate quota. The error is the time to wait, in milliseconds.
     Admit(AppId, oneshot::Sender<Result<(), u64>>),
-    /// How many terminals of an app are connected?
+    /// Returns the number of an app's connected terminals.
     Connected(AppId, oneshot::Sender<u64>),
-    /// Which clients of an app, at most so many, are connected without being registered?
+    /// Returns one page, of at most this size, of an app's clients that are connected but not registered.
     Unregistered(AppId, UnregisteredFrom, usize, oneshot::Sender<Option<UnregisteredPart>>),
-    /// How much is there to do?
+    /// Returns the leader's current workload.
     Load(oneshot::Sender<Load>),
-    /// All linked edges.
+    /// Returns the edges that have not been declared dead.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
-    /// Which edge is to run which bridge, and what has it told of it?
+    /// Returns each bridge's assigned edge, and the state that the edge has reported.
     Bridges(oneshot::Sender<Vec<BridgePlace>>),
-    /// Which edges have subscribers of this topic that are not in the tables?
+    /// Returns the edges with best-effort subscribers of this topic, which are not in the tables.
     UnlistedSubscribers(AppId, String, oneshot::Sender<Vec<NodeId>>),
-    /// How far are the drains and the rebalance?
+    /// Returns the progress of the drains and the rebalance.
     Moves(oneshot::Sender<Moves>),
 }
 
-/// What the leader wants done.
+/// An output of the leader, which its caller carries out.
 #[derive(Debug)]
 pub enum Action {
     /// Send on a control stream.
@@ -210,14 +210,14 @@ pub enum Action {
     Transient(LinkId, Transient, Order),
     /// Drop this once the earlier actions are carried out.
     EndDetour(Detour),
-    /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
+    /// Propose a command, in the order of these actions. The result arrives as [`Event::Applied`].
     Propose(Token, Box<Command>),
     /// Add the late audience of a push to a command on another thread ([`tables::Tables::with_late_audience`]), and then
     /// propose that.
     ProposeResolved(Token, PushId, Box<CommandBody>),
-    /// Close the link: the edge will resume.
+    /// Close the link. The edge then resumes on a new one.
     Close(LinkId),
 }
 
-/// How often [`Event::Tick`] comes.
+/// The interval of [`Event::Tick`].
 pub const TICK_MS: u64 = 200;

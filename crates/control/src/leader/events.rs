@@ -6,12 +6,12 @@ use fabric_core::subscriptions::filter;
 
 use super::{context::Context, event::LinkId};
 
-/// As the edges know them.
+/// The apps' choices of events, as last sent to the edges.
 #[derive(Debug, Default)]
 pub(super) struct Chosen(Choices);
 
 impl Chosen {
-    /// Tells these links, if anything has changed. Cheap if not.
+    /// Sends the choices on these links if they have changed. The check is cheap.
     pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         if cx.tables.event_choices_changed() != self.0.changes {
             self.0 = cx.tables.event_choices();
@@ -24,7 +24,7 @@ impl Chosen {
     }
 }
 
-/// On a new link, before any terminal is bound over it.
+/// Sends the choices on a new link, before any terminal is bound over it.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
     if cx.tables.event_choices_changed() > 0 {
         let choices = cx.tables.event_choices();

@@ -19,7 +19,7 @@ impl Leader {
         let edges = &mut self.roster.edges;
         let Some(node) = edges.heard(cx, link, &frame) else { return };
         match frame {
-            // The first frame, which opened the link.
+            // `Hello` is handled when the link opens.
             EdgeControl::Hello(_) => {}
             // The actor handles this, because it decides when proposals enter the log.
             EdgeControl::AwaitReceipts(_) => {}
@@ -87,7 +87,7 @@ impl Leader {
             SessionRequestBody::Unsubscribe(change) => {
                 lanes.unsubscribe(cx, (roster, binds), &mut self.shares, link, request, change)
             }
-            // Asked again on the link that follows the pause.
+            // The edge repeats the request on the new link that it opens after the pause.
             SessionRequestBody::Pull { .. }
             | SessionRequestBody::Pulls(_)
             | SessionRequestBody::Retained(_)

@@ -15,7 +15,7 @@ use tables::Tables;
 use super::{context::Context, drops, output::Waiting, roster::Roster, shares::Shares, withheld::Withheld};
 use crate::{Holding, quiet};
 
-/// A push is in flight to whoever was handed it and is still connected, itself or by a member of its share.
+/// A view of the pushes in flight: those handed to a terminal, or a share's member, that is still connected.
 pub(super) struct InFlightPushes<'a> {
     pub(super) roster: &'a Roster,
     pub(super) handed: &'a mut Handed,
@@ -32,7 +32,7 @@ impl<'a> InFlightPushes<'a> {
         self.roster.edges.all_live() && self.roster.edges.losses.are_applied()
     }
 
-    /// The numbered terminals bound to any edge, unless some edge has not told this leader whom it holds.
+    /// Returns the numbered terminals that are bound to any edge, or `None` until every edge has reported its own.
     pub(super) fn online(&self) -> Option<TerminalSet> {
         let is_known = self.roster.edges.all_told();
         let edges = self.roster.by_edge().values();
@@ -56,7 +56,7 @@ impl<'a> InFlightPushes<'a> {
         Holding { edge: bound.map(|(_, binding)| binding.edge), holds, known: self.is_known() }
     }
 
-    /// Who may hold `push` on a connection that still exists.
+    /// Returns the terminals and shares that may have `push` in flight.
     pub(super) fn holders(&self, tables: &Tables, push: PushId) -> TerminalSet {
         let mut all = TerminalSet::new();
         for id in tables.dispatched_as(push) {
@@ -71,7 +71,7 @@ impl<'a> InFlightPushes<'a> {
         all
     }
 
-    /// Asks the edges about everyone who is still pending for a withdrawn push.
+    /// Withdraws an expired or recalled push from every terminal for which it is still pending.
     pub(super) fn withdraw(&mut self, cx: &mut Context, push: PushId) {
         for (id, pending) in cx.tables.pending_by_every_id(push) {
             if pending.is_empty() {
@@ -83,7 +83,7 @@ impl<'a> InFlightPushes<'a> {
         }
     }
 
-    /// Asks the edges about those who are pending for a push that was taken back from them.
+    /// Sends `Withdraw` for the connected terminals in `pending`, and settles the others as sent or not written.
     pub(super) fn ask_about(&self, cx: &mut Context, push: PushId, pending: &TerminalSet) {
         let by_edge = self.roster.split(pending);
         let unbound = by_edge.values().fold(pending.clone(), |rest, part| rest - part);
@@ -93,7 +93,7 @@ impl<'a> InFlightPushes<'a> {
         unwritten -= &sent;
         for share in shares.iter() {
             if self.shares.withdraw(cx, self.roster, push, share) {
-                // Its holder answers.
+                // The edge of the member that holds the push will send a receipt.
             } else if self.shares.is_unwritten(share, push) || cx.tables.records_writes_of(push) {
                 unwritten.insert(share);
             } else {
@@ -114,7 +114,7 @@ impl<'a> InFlightPushes<'a> {
         cx.out.settle(items, Waiting::Nothing);
     }
 
-    /// A QoS 0 push is for those online and not in their quiet hours; the others are settled at once.
+    /// Drops a QoS 0 push for the terminals that are offline or in their quiet hours.
     pub(super) fn settle_offline(
         &self,
         cx: &mut Context,
@@ -138,7 +138,7 @@ impl<'a> InFlightPushes<'a> {
 
     /// Returns the shares among `nos` that have a connected member.
     fn online_shares(&self, tables: &Tables, nos: &TerminalSet) -> TerminalSet {
-        // A share that was just made may not be known here yet.
+        // A new share may be in the tables before `self.shares` knows it.
         let is_online = |no: &TerminalNo| {
             self.shares.is_online(*no)
                 || (!no.is_registered()

@@ -39,7 +39,7 @@ use super::{
     withheld::Withheld,
 };
 
-/// The session in which a change of subscriptions is committed.
+/// The result of a committed subscription change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Changed {
     pub(super) no: TerminalNo,
@@ -47,15 +47,15 @@ pub(super) struct Changed {
     pub(super) index: u64,
     /// The last push before the change.
     pub(super) last_push: PushId,
-    /// It was not committed before.
+    /// Whether this proposal made the change, rather than repeating an earlier one.
     pub(super) is_new: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
-    /// Terminals with subscription changes on their way into the log.
+    /// The number of subscription changes being committed for each terminal.
     changing: BTreeMap<(AppId, TerminalId), u32>,
-    /// New pushes are refused before the log blocks.
+    /// Whether new pushes are refused, so that the log does not block on a full disk.
     is_refusing: bool,
     pub(super) chosen: Chosen,
     pub(super) parts: parts::Parts,
@@ -143,7 +143,7 @@ impl Lanes {
         cx.out.propose(Command { origin: Some(origin), body }, Waiting::Changed(change));
     }
 
-    /// `None`: the change has failed, and its edge is told so.
+    /// Handles the result of a subscription change. On failure, refuses it or closes the link, and returns `None`.
     pub(super) fn changed(
         &mut self,
         cx: &mut Context,
@@ -231,7 +231,7 @@ impl Lanes {
             PublishBody::RenewWill(renewal) => CommandBody::RenewWill(renewal),
             PublishBody::Mark => CommandBody::Mark,
             PublishBody::RetainedLeft(left) => CommandBody::RetainedLeft(left),
-            // The link has waited for it.
+            // The link's task has already waited for the fence.
             PublishBody::Fence(_) => return,
             PublishBody::PubRel(exchange) => CommandBody::PubRel(exchange),
             PublishBody::PubRels(all) => CommandBody::PubRels(all),
@@ -266,8 +266,8 @@ impl Lanes {
         }
     }
 
-    /// Why this is not proposed: the disk is nearly full, or its app publishes faster than it may. What only frees
-    /// something is always taken.
+    /// Returns `Quota` if the disk is nearly full or the app exceeds its rate. A command that only frees space or state
+    /// is never refused.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
             PublishBody::Push { message, .. }
@@ -278,13 +278,13 @@ impl Lanes {
                 return is_refused.then_some(RefuseReason::Quota);
             }
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
-            // Over the rate it is still relayed, but it takes room in the log.
+            // A message over the rate is still relayed, but it needs disk space for the log.
             PublishBody::Relay { message, .. } if is_stored(message) || !message.retain => {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
             // Each of its messages is checked.
             PublishBody::Bundle(_) | PublishBody::BundleWith(..) => return None,
-            // App receipts as those of edges are: they are small, and the push is there already.
+            // Application receipts are accepted like those of edges: they are small, and their push is already stored.
             PublishBody::Retain { .. }
             | PublishBody::Relay { .. }
             | PublishBody::Mark
@@ -339,8 +339,8 @@ fn is_stored(message: &Message) -> bool {
     message.retain && !message.payload.is_empty()
 }
 
-/// Whether a message is from a connection that was replaced before its edge had confirmed its end. It would follow the
-/// messages of the next connection. It was never acknowledged.
+/// Returns whether a message is from a connection that was replaced before its edge had confirmed its end. Such a
+/// message was never acknowledged, and would be ordered after those of the next connection.
 fn is_superseded(
     cx: &Context,
     roster: &Roster,
@@ -382,7 +382,7 @@ pub(super) fn published(
     let Publishing { link, seq, refused, topic, publisher } = publishing;
     delays::announce(cx, edges, (link, seq), result.iter().enumerate());
     await_outcome(cx, &mut dispatch.precedence, publisher, &result);
-    // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
+    // Match the filters now, as dispatch does: one added just before the PUBLISH may have reached the leader after it.
     let showing = || topic.iter().flat_map(|(app, topic)| relay.showing(*app, topic));
     match (publisher, &result) {
         (Some(publisher), &Ok(Applied::Relayed { position, is_refused })) => {
@@ -419,7 +419,7 @@ pub(super) fn published(
         (None, _) => {}
     }
     let result = match (result, refused) {
-        // Proposed before: whether it was refused then, the tables remember.
+        // The command was proposed before, and the tables record whether it was refused then.
         (Ok(Applied::Duplicate), _)
             if let Some(reason) = refused_before(cx, edges, link, Lane::Publish, seq) =>
         {
@@ -500,7 +500,7 @@ pub(super) fn receipts_committed(
     // A push may have been assigned again during the commit.
     flight.shares.screen(&mut receipts.items);
     for item in &receipts.items {
-        // Whatever the outcome: an edge that has not written a push does not hold it any more either.
+        // Every outcome ends the delivery: an edge that has not written a push has discarded it.
         flight.handed.settle(item.push, &item.terminals);
     }
     // Even if the link has closed: the edge does not repeat what is committed.
@@ -524,8 +524,8 @@ fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
     cx.out.close(link);
 }
 
-/// The change was committed under an earlier leader or link; the session as it is now is the answer. Its index is
-/// not known any more: a later one may bring a message twice, as retained and live, and none is missed.
+/// Returns the current session as the result of a change that was committed under an earlier leader or link. The
+/// original index is unknown. With this later one, a message may arrive both retained and live, but none is missed.
 fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<Changed> {
     let no = tables.terminal_no(app, terminal)?;
     Some(Changed {

@@ -15,7 +15,7 @@ use super::{
 };
 
 impl Recaller<'_> {
-    /// What the terminal has is decided here: until the outcome is known it is handed none of the others.
+    /// Proposes a logout that lists which of the pushes are in flight. They are withheld until its outcome is known.
     pub(super) fn log_out(&mut self, no: TerminalNo, pushes: Vec<PushId>, reply: oneshot::Sender<Answer>) {
         let refusal = match self.flight.is_known() {
             false => ProposeError::NotLeader { leader: None },
@@ -29,11 +29,11 @@ impl Recaller<'_> {
                 return self.cx.out.propose(command(&out), Waiting::LoggedOut(out));
             }
         };
-        // A caller that left needs no answer.
+        // The caller may have stopped waiting.
         let _ = reply.send(Err(refusal));
     }
 
-    /// Returns the pushes of which it is known now whether they are taken.
+    /// Handles the result of a logout, or retries it. Returns the pushes that are not withheld any more.
     pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: Answer) -> Vec<PushId> {
         if let (Err(_), Some(why)) = (&result, out.unknown) {
             // The retries may last as long as an outage, so the caller does not wait for them.
@@ -60,9 +60,8 @@ impl Recaller<'_> {
                 self.cx.out.deliver(link, Deliver::Withdraw { push, targets: TerminalSet::one(no) });
             }
         }
-        // A repetition that finds nothing pending does not tell how many pushes an earlier attempt has taken.
+        // A retry that finds nothing pending does not show how many pushes an earlier attempt has cancelled.
         let unknown = unknown.filter(|_| matches!(result, Ok(Applied::Changed { changed: 0, .. })));
-        // A caller that left needs no answer.
         let _ = reply.send(unknown.map_or(result, |why| Err(ProposeError::Unknown(why))));
         pushes.into_iter().map(|(push, _)| push).collect()
     }

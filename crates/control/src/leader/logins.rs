@@ -16,12 +16,12 @@ use tables::Tables;
 
 use super::{context::Context, event::LinkId};
 
-/// Changes of users whose serials are sent unasked; an edge asks for older ones.
+/// The most changes of users whose serials are sent unrequested. An edge requests older ones.
 const VOIDED_SENT_MAX: u64 = 64;
 /// Each update lists all apps. With more than this many, a change of names alone waits for the next tick.
 const APPS_SENT_AT_ONCE_MAX: usize = 256;
 
-/// What the edges know, as far as it tells whether that is still so.
+/// A summary of what the edges were last sent, with which changes are detected.
 #[derive(Debug, PartialEq)]
 pub(super) struct SentToEdges {
     counts: LoginCounts,
@@ -51,10 +51,10 @@ impl SentToEdges {
         }
     }
 
-    /// Tells these links what has changed.
+    /// Sends on these links what has changed since the last call.
     pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         let before = std::mem::replace(self, Self::new(&cx.tables));
-        // Edges ask only a leader that has told them the logins.
+        // An edge sends login requests only to a leader that has sent it the login configuration.
         let is_first = before.counts.voided == 0 && self.counts.voided > 0;
         let has_changed = is_first
             || (before.counts.changes, &before.apps, before.is_paused)
@@ -108,7 +108,7 @@ impl SentToEdges {
     }
 }
 
-/// On a new link, before the keys, without which an edge lets nobody in.
+/// Sends the login state on a new link. This must precede the keys, without which an edge admits no terminal.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
     if level >= Level::V0_3 && cx.tables.has_sign_outs(AppId::DEFAULT) {
         cx.out.control(link, LeaderControl::HasSignOuts);
@@ -134,7 +134,7 @@ fn tell_logins(cx: &mut Context, link: LinkId, level: Level) {
     cx.out.control(link, LeaderControl::Logins(Box::new(logins), cx.tables.apps()));
 }
 
-/// The serials of the users in the last changes after `before`, up to `last`.
+/// Returns the serials of the users in the latest changes after `before`, up to `last`.
 fn voided_since(tables: &Tables, before: u64, last: u64) -> Vec<u64> {
     let first = before.max(last.saturating_sub(VOIDED_SENT_MAX)) + 1;
     (first..=last).filter_map(|ordinal| tables.voided_users(ordinal)).flat_map(|users| users.0).collect()

@@ -153,10 +153,10 @@ pub struct Leader {
     resume_step: usize,
     binds: BindQueue,
     postponed: Postponed,
-    // What comes in.
+    // Commands from edges.
     lanes: Lanes,
     quotas: AppQuotas,
-    // What goes out.
+    // Deliveries to edges.
     dispatch: Dispatch,
     pulls: Pulls,
     lookups: lookups::Lookups,
@@ -164,7 +164,7 @@ pub struct Leader {
     relay: Relay,
     handed: Handed,
     withheld: Withheld,
-    // What nobody asks for.
+    // Background work.
     periodic_tasks: PeriodicTasks,
     /// Whether the last `ContinueDeferred` failed.
     has_step_failed: bool,
@@ -176,7 +176,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// A leader of `term` on node `me`, whose tables hold everything committed before.
+    /// Creates the leader of `term` on node `me`. The tables must hold everything committed in earlier terms.
     pub fn new(me: NodeId, term: u64, tables: Tables, settings: impl Into<Live<Settings>>, now: Now) -> Self {
         let cx = Context::new(me, term, tables, settings.into(), now);
         Self {
@@ -212,7 +212,7 @@ impl Leader {
         }
     }
 
-    /// Takes in one event; what to do about it is then in [`Leader::take_actions`].
+    /// Handles one event. [`Leader::take_actions`] returns the resulting actions.
     pub fn handle(&mut self, now: Now, event: Event) {
         self.cx.now = now;
         let meter = Meter::start();
@@ -284,8 +284,8 @@ impl Leader {
         self.budget.charge(meter);
     }
 
-    /// Some of the binds that may have nothing more to wait for go on, some of the pulls, and the search after an
-    /// opt-out; returns whether there is more to do.
+    /// Advances a batch of the waiting Binds and pulls, and the search after an opt-out. Returns whether there is more
+    /// to do.
     pub fn advance_binds(&mut self, now: Now) -> bool {
         self.cx.now = now;
         let meter = Meter::start();
@@ -318,7 +318,7 @@ impl Leader {
         self.roster.edges.frames_wait(now);
     }
 
-    /// Whether new pushes are refused, as when the disk is nearly full. Set with every tick.
+    /// Sets whether new pushes are refused, as when the disk is nearly full. Called on every tick.
     pub fn set_refusing(&mut self, is_refusing: bool) {
         self.lanes.set_refusing(is_refusing);
     }
@@ -328,7 +328,7 @@ impl Leader {
         self.cx.yields_for_keys = yields;
     }
 
-    /// No majority answers this leader, or one does again: asked for with every tick.
+    /// Sets whether this leader has lost contact with a quorum. Called on every tick.
     pub fn set_cut_off(&mut self, cut_off: bool) {
         self.roster.edges.set_cut_off(cut_off);
     }
@@ -348,7 +348,7 @@ impl Leader {
         self.resume_step = items.max(1);
     }
 
-    /// Ends a turn, and returns what is to be done, in order.
+    /// Ends a turn, and returns the actions to carry out, in order.
     pub fn take_actions(&mut self) -> Vec<Action> {
         self.roster.record_connected(&mut self.cx);
         let actions = self.cx.out.take();
@@ -428,7 +428,7 @@ impl Leader {
             Waiting::Expired(task, pushes) => self.expired(task, &pushes, &result),
             Waiting::Cancelled(push, reply) => {
                 self.recalled(push, &result);
-                // A caller that left needs no answer.
+                // The caller may have stopped waiting.
                 let _ = reply.send(result);
             }
             Waiting::Recalled(push) => self.recalled(push, &result),
@@ -478,7 +478,7 @@ impl Leader {
         self.proven.record(cx);
         self.unrecorded.tick(cx);
         self.shares.tick(cx, roster);
-        // A hint may have been lost, and a snapshot brings none.
+        // A hint may have been lost, and installing a snapshot emits none.
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
         self.logins.follow(cx, roster.edges.welcome_links());
         self.lanes.chosen.follow(cx, roster.edges.welcome_links());
@@ -518,7 +518,7 @@ impl Leader {
         self.close(link);
     }
 
-    // ------------------------------------------------------------ a terminal may get more
+    // ------------------------------------------------------------ subscriptions and pulls
 
     fn subscriptions_changed(&mut self, change: &Change, result: Answer) {
         let Self { cx, roster, .. } = self;
@@ -539,7 +539,7 @@ impl Leader {
     }
 
     fn end_quiet_hours(&mut self) {
-        // A resume decides for each of its terminals whether it rewinds, and a terminal must not be told twice.
+        // A resume decides for each of its terminals whether it rewinds, and no terminal may be rewound twice.
         if self.roster.edges.is_any_restoring() {
             return;
         }
@@ -591,7 +591,7 @@ impl Leader {
         self.shares.serve(&mut self.cx, &self.roster, &mut self.handed, self.dispatch.offer(&self.withheld));
     }
 
-    // ------------------------------------------------------------ a push is taken back
+    // ------------------------------------------------------------ withdrawing pushes
 
     fn withdraw(&mut self, push: PushId) {
         InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares).withdraw(&mut self.cx, push);
@@ -608,14 +608,14 @@ impl Leader {
         let flight = InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
         for (push, nos) in collapse::answered(&mut self.cx, &flight, &mut self.withheld, by, result) {
             if nos.intersection_len(self.shares.numbers()) > 0 {
-                // Shares left it out meanwhile, and may be owed it still.
+                // Shares skipped the push while it was withheld, and it may still be pending for them.
                 self.shares.read_again_from(push);
             }
             self.decided(push);
         }
     }
 
-    /// It is decided whether `push` is taken back: whoever stopped at it goes on.
+    /// Continues the dispatch and the pulls that stopped at `push` while it was withheld.
     fn decided(&mut self, push: PushId) {
         self.dispatcher().decided(push);
         self.continue_pulls(push);

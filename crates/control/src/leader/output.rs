@@ -17,7 +17,7 @@ use super::{
     precedence::Slot,
 };
 
-/// What waits for a proposal.
+/// The work to continue when a proposal completes.
 #[derive(Debug)]
 pub(super) enum Waiting {
     EdgeStarted(LinkId),
@@ -43,14 +43,14 @@ pub(super) enum Waiting {
     Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),
     Cancelled(PushId, oneshot::Sender<Answer>),
-    /// A recall for which nobody waits.
+    /// A recall without a waiting caller.
     Recalled(PushId),
     LoggedOut(LoggingOut),
     /// The terminals of each change of user that precedes this proposal.
     UsersChanged(Vec<TerminalSet>),
-    /// A part of what this push replaces.
+    /// One part of the collapse by this push.
     Collapsed(PushId),
-    /// Who was seen on this day.
+    /// The terminals that were seen on this day.
     Seen(u32, TerminalSet),
     /// Languages and time zones that the terminals of an edge have reported.
     Profiles(LinkId),
@@ -58,7 +58,7 @@ pub(super) enum Waiting {
     Connections,
     Connected(Box<Recording>),
     Loss(LossNo),
-    /// Housekeeping of one kind: no second while one is under way.
+    /// A step of a periodic task, which has one step in progress at a time.
     PeriodicTask(PeriodicTask),
     /// The end of what one page of a periodic task's search has proposed.
     Page(PeriodicTask),
@@ -94,18 +94,18 @@ pub(super) struct Admission {
     pub(super) issued_at: u64,
 }
 
-/// Pushes that are being taken from a terminal.
+/// A logout that is being committed.
 #[derive(Debug)]
 pub(super) struct LoggingOut {
     pub(super) no: TerminalNo,
-    /// Each with the id under which it is in flight, if it is.
+    /// The pushes to cancel, each with the id under which it is in flight, if it is.
     pub(super) pushes: Vec<(PushId, Option<PushId>)>,
     pub(super) reply: oneshot::Sender<Answer>,
     /// Why an earlier attempt has an unknown outcome, if one has.
     pub(super) unknown: Option<raft_store::NoResult>,
 }
 
-/// A change of subscriptions under way.
+/// A subscription change that is being committed.
 #[derive(Debug)]
 pub(super) struct Change {
     pub(super) link: LinkId,
@@ -113,24 +113,24 @@ pub(super) struct Change {
     pub(super) seq: u64,
     pub(super) app: AppId,
     pub(super) terminal: TerminalId,
-    /// The terminal, if it is given nothing for its shares meanwhile.
+    /// The terminal, if its shares assign it no pushes during the commit.
     pub(super) paused: Option<TerminalNo>,
 }
 
-/// A frame of the publish lane under way.
+/// A frame of the publish lane that is being committed.
 #[derive(Debug)]
 pub(super) struct Publishing {
     pub(super) link: LinkId,
     pub(super) seq: u64,
-    /// Refused by the leader: only its number is used up.
+    /// The reason, if the leader has refused the frame. The command then only consumes its sequence number.
     pub(super) refused: Option<RefuseReason>,
-    /// Of a push.
+    /// The app and topic, if the frame is a push.
     pub(super) topic: Option<(AppId, Box<str>)>,
-    /// Of a push, or a QoS 0 message.
+    /// The publisher, if the frame is a push or a QoS 0 message.
     pub(super) publisher: Option<Slot>,
 }
 
-/// A bundle of the publish lane under way.
+/// A bundle of the publish lane that is being committed.
 #[derive(Debug)]
 pub(super) struct PublishingBundle {
     pub(super) link: LinkId,
@@ -209,7 +209,7 @@ impl Output {
         }
     }
 
-    /// Proposes receipts that no edge will send, if there are any.
+    /// Proposes receipts that the leader has made itself, unless `items` is empty.
     pub(super) fn settle(&mut self, items: Vec<Receipt>, waiting: Waiting) {
         if !items.is_empty() {
             self.propose(Command::own(CommandBody::RecordReceipts { items, steps: Vec::new() }), waiting);

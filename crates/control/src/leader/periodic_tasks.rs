@@ -11,7 +11,7 @@ use super::{
     pace::{self, Bounds, Step},
 };
 
-/// A periodic task whose proposal is not answered is begun again after so long.
+/// The time after which a periodic task starts again if its proposal has no result.
 const UNDER_WAY_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ pub(super) enum PeriodicTask {
 }
 
 impl PeriodicTask {
-    /// In the order in which a tick begins them.
+    /// All tasks, in the order in which a tick starts them.
     pub(super) const ALL: [Self; 25] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
@@ -73,7 +73,7 @@ impl PeriodicTask {
         Self::ExpireCostly,
     ];
 
-    /// Its name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
+    /// Returns the task's name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
     pub(super) fn name(self) -> Option<&'static str> {
         Some(match self {
             Self::ExpirePushes => "expire_pushes",
@@ -145,7 +145,7 @@ impl PeriodicTask {
         }
     }
 
-    /// The pause after it has found nothing to do. 0: it is begun with every tick.
+    /// Returns the pause after the task has found nothing to do. With 0, it starts on every tick.
     pub(super) fn every_ms(self) -> u64 {
         match self {
             Self::ExpirePushes
@@ -179,9 +179,9 @@ impl PeriodicTask {
 
 #[derive(Debug)]
 pub(super) struct PeriodicTasks {
-    /// In monotonic time; what is absent is due.
+    /// The monotonic time at which each task is due. A task without an entry is due now.
     due_ms: BTreeMap<PeriodicTask, u64>,
-    /// The size of the current or next step; what is absent has the least.
+    /// The size of each task's current or next step. A task without an entry uses its smallest.
     limits: BTreeMap<PeriodicTask, u32>,
     /// When the last step was proposed, and how far the tables were then.
     proposed: BTreeMap<PeriodicTask, (Now, Position)>,
@@ -191,7 +191,7 @@ impl PeriodicTasks {
     pub(super) fn new(now: Now) -> Self {
         let (due_ms, limits, proposed) = Default::default();
         let mut periodic_tasks = Self { due_ms, limits, proposed };
-        // Edges tell whom they hold first.
+        // Give the edges time to report their terminals first.
         periodic_tasks.rest(now, PeriodicTask::RecordSeen);
         periodic_tasks
     }
@@ -206,12 +206,12 @@ impl PeriodicTasks {
         is_due
     }
 
-    /// How many items its next step may take.
+    /// Returns the most items that the task's next step may process.
     pub(super) fn limit(&self, task: PeriodicTask) -> u32 {
         self.limits.get(&task).copied().unwrap_or(task.bounds().least)
     }
 
-    /// Its step was answered: sizes the next one, and returns the time of the log at which the step was proposed.
+    /// Sizes the task's next step once a step has completed. Returns the log time at which that step was proposed.
     pub(super) fn answered(&mut self, now: Now, applied: Position, task: PeriodicTask) -> u64 {
         let (then, before) = self.proposed.remove(&task).unwrap_or((now, applied));
         // Most commands create at most one item. Wills and waves are pushes without a command of their own.
@@ -227,31 +227,31 @@ impl PeriodicTasks {
         then.wall_ms
     }
 
-    /// It has proposed something, and waits for the answer.
+    /// Records that the task has proposed a step, and waits for the result.
     pub(super) fn under_way(&mut self, now: Now, applied: Position, task: PeriodicTask) {
         self.proposed.insert(task, (now, applied));
         self.due_ms.insert(task, now.mono_ms + UNDER_WAY_MS);
     }
 
-    /// There may be more to do: it is due with the next tick.
+    /// Makes the task due on the next tick.
     pub(super) fn go_on(&mut self, task: PeriodicTask) {
         self.due_ms.remove(&task);
     }
 
-    /// It is due after its usual pause.
+    /// Makes the task due after its usual pause.
     pub(super) fn rest(&mut self, now: Now, task: PeriodicTask) {
         self.due_ms.insert(task, now.mono_ms + task.every_ms());
     }
 }
 
-/// Goes round a list of pushes, a page with each periodic task: those that stay in it do not keep the others waiting.
+/// A cursor that cycles through a list of pushes by pages, so that pushes that stay listed do not starve the others.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     after: PushId,
 }
 
 impl Round {
-    /// `read`: the pushes after one, at most so many.
+    /// Returns the next page, and wraps around after the last. `read(after, max)` lists up to `max` later pushes.
     pub(super) fn next_page(
         &mut self,
         limit: usize,
@@ -263,7 +263,7 @@ impl Round {
         pushes
     }
 
-    /// Whether the last page was not the end of the list.
+    /// Returns whether the list may continue after the page that was read last.
     pub(super) fn has_more(&self) -> bool {
         self.after != PushId::default()
     }

@@ -35,7 +35,7 @@ pub(super) const QUEUED_MAX: usize = 256 * 1024;
 pub(super) struct Pull {
     link: LinkId,
     request: PageRequest,
-    /// Which try this is.
+    /// The number of this attempt. Later attempts may read more of the tables.
     turn: usize,
 }
 
@@ -52,27 +52,27 @@ impl Pull {
     }
 }
 
-/// Those that are not answered yet; a terminal has one at a time.
+/// The pulls that have not been served yet. A terminal has one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     pub(super) declined: Declined,
-    /// They came in frames of many, and wait for their first turn.
+    /// Pulls that arrived in batches, and wait for their first turn.
     queued: VecDeque<Pull>,
-    /// They came to a push that is being taken back, and wait until that is decided.
+    /// Pulls that have reached a withheld push, and wait for its outcome.
     waiting: BTreeMap<(PushId, TerminalNo), Pull>,
-    /// They take more than one turn. The pull of a terminal's new connection replaces that of its last one.
+    /// Pulls that need more than one turn. The pull of a terminal's new connection replaces that of its last one.
     long: BTreeMap<TerminalNo, Pull>,
     /// The keys of `long`, in the order of their turns.
     turns: VecDeque<TerminalNo>,
-    /// They wait until the pushes that were cut off from their terminals are settled.
+    /// Pulls that wait until the pushes that were cut off from their terminals are settled.
     cut_off: BTreeMap<TerminalNo, Pull>,
-    /// They wait until their terminals are recorded as [connected](super::connected).
+    /// Pulls that wait until their terminals are recorded as [connected](super::connected).
     unrecorded: BTreeMap<TerminalNo, Pull>,
 }
 
 impl Pulls {
-    /// Sends the next page of what a terminal is owed, unless it has to wait. Returns who got it, and whether it was the
-    /// last: then the terminal is live.
+    /// Sends the next page of a terminal's pending pushes, unless the pull must wait. Returns the terminal, and whether
+    /// this was the last page, which makes the terminal live.
     pub(super) fn pull(
         &mut self,
         cx: &mut Context,
@@ -203,8 +203,8 @@ impl Pulls {
             self.defer(Pull { request, turn: 0, ..pull });
             return None;
         }
-        // Passed over, a push could not come later on this connection: where it is not certain yet that it is taken back,
-        // the page ends before it, and the next begins when that is decided.
+        // A skipped push could not be sent later on this connection. So the page ends before a withheld push, and the
+        // next page waits until its outcome is known.
         let undecided =
             rows.iter().enumerate().find_map(|(at, row)| Some((at, offer.withheld.awaited_by(row, no)?)));
         if let Some((0, push)) = undecided {
@@ -217,7 +217,7 @@ impl Pulls {
                 row.marked && linked.knows_marks(|| cx.tables.push(row.of).map(|it| it.message.kind));
             OwedPush { marked, ..OwedPush::new(row.head) }
         };
-        // What the session goes on with from an earlier connection is among them: it knows, and passes over it.
+        // This includes the deliveries that the session has resumed. The session recognizes and skips them.
         let pushes = rows[..undecided.map_or(rows.len(), |(at, _)| at)].iter().map(owed).collect();
         roster.set_live(no, epoch, live);
         Some(Owed { no, epoch, pushes, live })
@@ -252,7 +252,7 @@ impl Pulls {
         self.turns.retain(|no| !terminals.contains(*no));
     }
 
-    /// The long pull whose turn it is.
+    /// Takes the next pull that needs another turn.
     pub(super) fn next_turn(&mut self) -> Option<Pull> {
         self.long.remove(&self.turns.pop_front()?).map(|pull| Pull { turn: pull.turn + 1, ..pull })
     }
@@ -266,7 +266,7 @@ impl Pulls {
         self.waiting.extract_if(.., |(_, no), _| terminals.contains(*no)).map(|(_, pull)| pull).collect()
     }
 
-    /// It is decided whether `push` is taken back: answers the pulls that came to it.
+    /// Takes the pulls that waited for the outcome of the withheld `push`.
     pub(super) fn decided(&mut self, push: PushId) -> Vec<Pull> {
         let waiting = self.waiting.range((push, TerminalNo(0))..=(push, TerminalNo(u32::MAX)));
         let pulls: Vec<_> = waiting.map(|(_, pull)| *pull).collect();
@@ -285,9 +285,9 @@ fn messages(tables: &Tables, mut pushes: Vec<PushId>) -> Vec<(PushId, Message)> 
     pushes.into_iter().filter_map(read).collect()
 }
 
-/// A page of what a new subscription gets. One request reads a bounded number of topics.
+/// Sends one page of the retained messages for a new subscription. A request reads a bounded number of topics.
 ///
-/// The page takes its place among the deliveries: an older value cannot follow it, and a newer one cannot precede it.
+/// The page is ordered among the deliveries, so an older value cannot follow it, and a newer one cannot precede it.
 pub(super) fn retained(
     cx: &mut Context,
     roster: &Roster,

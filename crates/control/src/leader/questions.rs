@@ -7,7 +7,7 @@ impl Leader {
     pub(super) fn answer(&mut self, question: Question) {
         let Self { cx, roster, handed, shares, .. } = self;
         let flight = InFlightPushes::new(roster, handed, shares);
-        // A caller that went away does not want its answer.
+        // Send errors are ignored, because the caller may have stopped waiting.
         match question {
             Question::Presence(app, terminal, reply) => {
                 let bound = roster.bound_as(&cx.tables, app, &terminal);
@@ -17,7 +17,7 @@ impl Leader {
                 let _ = reply.send(flight.online());
             }
             Question::Kick(app, terminal, reason, reply) => {
-                // Left without an answer while edges have not told whom they hold.
+                // Until every edge is live, the bindings may be incomplete, so the caller gets no response.
                 if roster.edges.all_live() {
                     let kick = |(_, binding)| roster.shut_out(&mut cx.out, &terminal, binding, reason);
                     let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));

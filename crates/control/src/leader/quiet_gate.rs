@@ -29,7 +29,7 @@ pub(super) const RELEASED_PER_TICK: usize = 4_096;
 /// The most pages of that size that a tick reviews.
 const PAGES_PER_TICK: usize = 8;
 
-/// Both sets are bounded by the registered terminals.
+/// The terminals whose pushes are held, or that are rewinding. Both sets are bounded by the registered terminals.
 #[derive(Debug, Default)]
 pub(super) struct QuietGate {
     held: RoaringBitmap,

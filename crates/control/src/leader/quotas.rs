@@ -16,14 +16,14 @@ enum Charge {
     Event,
 }
 
-/// Of the apps that have any.
+/// The quotas and rate limiters of the apps that have quotas.
 #[derive(Debug, Default)]
 pub(super) struct AppQuotas {
     quotas: BTreeMap<AppId, Quotas>,
     rates: BTreeMap<(AppId, Charge), TokenBucket>,
-    /// As edges were told last.
+    /// The subscription quotas, as last sent to the edges.
     subscriptions: Vec<(AppId, u32)>,
-    /// The apps that drop denied publishes, as edges were told last.
+    /// The apps that drop denied publishes, as last sent to the edges.
     dropping: Vec<AppId>,
 }
 
@@ -32,12 +32,12 @@ impl AppQuotas {
         Self { quotas, ..Self::default() }
     }
 
-    /// Charges a push to its app, or says for how many milliseconds it must wait. A new leader begins with full buckets.
+    /// Charges a push to its app, or returns the milliseconds to wait. A new leader starts with full buckets.
     pub(super) fn admit(&mut self, app: AppId, now_ms: u64) -> Result<(), u64> {
         self.charge(app, Charge::Push, now_ms)
     }
 
-    /// The same of a message with QoS 0 that is an event. At the same rate, but apart: telemetry must not starve pushes.
+    /// Charges a QoS 0 message that is recorded as an event. Its bucket is separate, so telemetry cannot starve pushes.
     pub(super) fn admit_event(&mut self, app: AppId, now_ms: u64) -> Result<(), u64> {
         self.charge(app, Charge::Event, now_ms)
     }
@@ -56,14 +56,14 @@ impl AppQuotas {
         }
     }
 
-    /// Whether one more connection is more than the app may have; one that takes over another is not asked about. While
-    /// edges have not told a new leader whom they hold, those are not counted.
+    /// Returns whether the app has reached its connection quota, from which takeovers are exempt. A new leader does not
+    /// count the connections of edges that have not resumed.
     pub(super) fn is_full(&self, presence: &Presence, app: AppId) -> bool {
         let most = self.quotas.get(&app).map_or(0, |quotas| quotas.connections);
         most > 0 && presence.connected(app) >= most
     }
 
-    /// Quotas may have changed.
+    /// Reads the quotas from the tables, and sends the changes to the edges.
     pub(super) fn follow(&mut self, cx: &mut Context, edges: &Edges) {
         self.quotas = cx.tables.quotas();
         self.rates.retain(|(app, _), _| self.quotas.get(app).is_some_and(|quotas| quotas.pushes_per_s > 0));
@@ -71,7 +71,7 @@ impl AppQuotas {
         self.follow_dropping(cx, edges);
     }
 
-    /// Tells the edges if other apps drop denied publishes than before. Returns the frame that lists these apps.
+    /// Sends edges the list of apps that drop denied publishes, if changed. Returns the frame with that list.
     pub(super) fn follow_dropping(&mut self, cx: &mut Context, edges: &Edges) -> LeaderControl {
         let apps = cx.tables.dropping_apps();
         let frame = LeaderControl::DroppingApps(apps.clone());
@@ -83,7 +83,7 @@ impl AppQuotas {
         frame
     }
 
-    /// Edges hold sessions to these quotas, filter by filter. Returns what they are.
+    /// Sends the edges the subscription quotas, which they enforce per filter, if changed. Returns the frame with them.
     pub(super) fn follow_subscriptions(&mut self, cx: &mut Context, edges: &Edges) -> LeaderControl {
         let quotas = cx.tables.subscription_quotas();
         let frame = LeaderControl::SubscriptionQuotas(quotas.clone());

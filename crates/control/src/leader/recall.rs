@@ -9,7 +9,7 @@ use super::{
     context::Context, event::Answer, in_flight::InFlightPushes, output::Waiting, withheld::Withheld,
 };
 
-/// What a recall reads and changes.
+/// The state that a recall or logout borrows.
 pub(super) struct Recaller<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) flight: InFlightPushes<'a>,
@@ -17,7 +17,7 @@ pub(super) struct Recaller<'a> {
 }
 
 impl Recaller<'_> {
-    /// Recalls a push: whoever may hold it is asked, all others are settled when this is committed.
+    /// Proposes a recall. Its commit settles the push, except for the terminals that have it in flight.
     pub(super) fn cancel(
         &mut self,
         app: AppId,
@@ -26,11 +26,11 @@ impl Recaller<'_> {
         reply: oneshot::Sender<Answer>,
     ) {
         if !self.flight.is_known() {
-            // Some edge has not said yet what it holds. The caller tries again; one that left needs no answer.
+            // The pushes in flight are not known yet. The caller retries, unless it has stopped waiting.
             let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
             return;
         }
-        // Nothing is kept back before it is known whose push it is. By its own id: that of a wave means all of it.
+        // Check the app before withholding anything. The id of a wave stands for its whole push.
         let Some((_, push)) = self.cx.tables.whole_push(push).filter(|(of, _)| *of == app) else {
             let _ = reply.send(Ok(Applied::Refused(Refusal::UnknownPush(push))));
             return;
@@ -39,7 +39,7 @@ impl Recaller<'_> {
         self.cx.out.propose(command, Waiting::Cancelled(push, reply));
     }
 
-    /// Recalls at most `limit` roll-outs that went badly, and returns whether more should follow at once.
+    /// Recalls at most `limit` halted roll-outs, and returns whether more should follow at once.
     pub(super) fn recall_halted(&mut self, limit: usize) -> bool {
         if !self.flight.is_known() {
             return false;
@@ -68,27 +68,27 @@ impl Recaller<'_> {
         }
     }
 
-    /// Who has it is decided here: until the outcome is known it is handed to nobody else.
+    /// Returns the recall command, which lists the terminals with the push in flight, and withholds it from all others.
     fn begin(&mut self, app: AppId, push: PushId, act: Option<Act>) -> Command {
         self.withheld.begin_recall(push);
         let in_flight = self.flight.holders(&self.cx.tables, push);
         Command::own(CommandBody::CancelPush { app, push, in_flight }.audited(act))
     }
 
-    /// Returns whether the outcome of the recall is known now. Once it is committed the tables say so; if it failed, the
-    /// push is handed out as if nothing had been.
+    /// Handles the result of a recall, and returns whether its outcome is now known. After a commit, the tables keep
+    /// the push from being sent. After a failure, it is delivered as usual.
     pub(super) fn answered(&mut self, push: PushId, result: &Answer) -> bool {
         if matches!(result, Err(ProposeError::Unknown(_)))
             && let Some((app, _)) = self.cx.tables.whole_push(push)
         {
-            // It may still be committed, with who had it then: asked again until that is certain.
+            // The command may still be committed with its in-flight set, so keep withholding until a retry is applied.
             let command = self.begin(app, push, None);
             self.cx.out.propose_until_applied(command, Waiting::Recalled(push));
         }
         let is_done = *result == Ok(Applied::Done);
         let is_decided = self.withheld.end_recall(push, is_done);
         if is_decided && !is_done {
-            // Shares left it out meanwhile.
+            // Shares skipped the push while it was withheld.
             self.flight.shares.read_again_from(push);
         }
         is_decided

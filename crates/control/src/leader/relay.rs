@@ -26,7 +26,7 @@ const SWEPT_PER_TICK: usize = 8 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     routes: Routes,
-    /// Edges that were told to forward QoS 0 messages.
+    /// The edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
     /// `false` if no edge has a best-effort filter. Saves each push the lock of `routes`.
     may_show: bool,
@@ -42,7 +42,7 @@ impl Relay {
         self.tell_who_forwards(cx, edges);
     }
 
-    /// On a new link nothing has been said, by either side.
+    /// Registers an edge's new link, which starts without filters and without forwarding.
     pub(super) fn edge_welcomed(&mut self, node: NodeId, link: LinkId) {
         self.edge_ended(node);
         self.routes.0.write().links.insert(node, link);
@@ -70,12 +70,12 @@ impl Relay {
         self.may_show = routes.filters.may_have_any(FilterUse::BestEffort);
     }
 
-    /// Edges that show messages on a topic to subscribers that are in no audience.
+    /// Returns the edges that have best-effort subscribers of a topic. Such subscribers are in no audience.
     pub(super) fn showing(&self, app: AppId, topic: &str) -> impl Iterator<Item = NodeId> {
         self.routes.0.read().filters.matching(app, topic, FilterUse::BestEffort).into_iter()
     }
 
-    /// Returns whether one of the edges that `is_meant` shows a message. Parses the topic only if the app needs that.
+    /// Returns whether an edge that `is_meant` has best-effort subscribers. Parses the topic only if necessary.
     pub(super) fn is_shown(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
         if !self.may_show {
             return false;
@@ -85,8 +85,8 @@ impl Relay {
         may_have && self.showing(app, message.topic()).any(is_meant)
     }
 
-    /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of
-    /// shares, between whom the leader chooses.
+    /// Notifies each live edge when it must start or stop forwarding QoS 0 messages. It must forward while other edges
+    /// have subscribers, or while there are shares, whose members the leader chooses.
     pub(super) fn tell_who_forwards(&mut self, cx: &mut Context, edges: &Edges) {
         let has_shares = cx.tables.has_shares();
         let routes = self.routes.0.read();
@@ -100,8 +100,8 @@ impl Relay {
         }
     }
 
-    /// QoS 0 messages go to every other edge with a subscriber, and to one member of each share,
-    /// wherever it is; nobody waits and nothing is kept.
+    /// Relays a QoS 0 message to every other edge with a subscriber, and to one member of each matching share. The
+    /// message is neither acknowledged nor stored.
     pub(super) fn relay(
         &self,
         cx: &mut Context,

@@ -51,7 +51,7 @@ pub(super) struct Restoring {
     of_shares: BTreeMap<PushId, TerminalSet>,
     /// The terminals with a push in flight.
     with_pushes: TerminalSet,
-    /// Terminals that were live, and have to pull.
+    /// The terminals that were reported as live, but may lack a push and so must pull.
     behind: TerminalSet,
     missed: MissedLogouts,
 }
@@ -131,7 +131,7 @@ impl Leader {
     }
 
     fn restore_terminals(&mut self, edge: &mut Restoring, mut reports: Vec<BindingReport>) {
-        // In the order of the tables: one pass finds all of them.
+        // Sort in the order of the tables' keys, so that one pass finds all terminals.
         reports.sort_unstable_by_key(|report| (report.no, report.epoch));
         let replaced = self.drop_unconfirmed(edge.node, &reports);
         let tables = self.cx.tables.clone();
@@ -200,7 +200,7 @@ impl Leader {
         dropped
     }
 
-    /// An error: a newer binding won while this edge was away.
+    /// Restores a reported binding. Fails if the terminal has a newer one.
     fn restore_binding(
         &mut self,
         node: NodeId,
@@ -212,7 +212,7 @@ impl Leader {
         if let Some(older) =
             self.roster.restore(&who, terminal, binding).map_err(|_| UnbindReason::TakenOver)?
         {
-            // That edge resumed first.
+            // The edge with the older binding resumed first, and must close that connection.
             self.roster.note_replaced(older.edge, app, terminal);
             self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, older, UnbindReason::TakenOver);
             if let Who::Numbered(no) = who {
@@ -241,7 +241,7 @@ impl Leader {
     fn finish_restoring(&mut self, edge: Restoring) {
         let Restoring { node, link, resume, of_shares, with_pushes, mut behind, missed, .. } = edge;
         let Self { cx, roster, handed, shares, dispatch, .. } = self;
-        // Whom the edge does not report any more is gone; their Unbind comes again with its other requests.
+        // The terminals that the edge has not reported are gone. It resends their `Unbind` with its other requests.
         let gone = roster.end_unconfirmed(node);
         roster.edges.restored(cx.now, node);
         let unsent = dispatch.take_unsent(node);
@@ -288,7 +288,7 @@ fn take_some<T>(frames: &mut VecDeque<Vec<T>>, limit: usize) -> Option<Vec<T>> {
     if first.len() > limit { Some(first.drain(..limit).collect()) } else { frames.pop_front() }
 }
 
-/// Who a reported terminal is by the tables, or why it must go.
+/// Returns the identity under which to bind a reported terminal, or the reason to disconnect it.
 fn admit(
     tables: &Tables,
     roster: &Roster,

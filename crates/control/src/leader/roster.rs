@@ -36,7 +36,7 @@ const JUST_LEFT_TICKS: usize = 5;
 #[derive(Debug, Default)]
 pub(super) struct Terminals {
     pub(super) bound: TerminalSet,
-    /// Those that live Delivers reach.
+    /// The bound terminals that receive pushes as they are dispatched.
     pub(super) live: TerminalSet,
     /// Those that were bound before the edge's last resume, and that the resume has not confirmed yet.
     unconfirmed: TerminalSet,
@@ -91,7 +91,7 @@ impl Roster {
         &self.by_edge
     }
 
-    /// How many numbered terminals an edge holds.
+    /// Returns the number of numbered terminals that are bound to an edge.
     pub(super) fn len_at(&self, node: NodeId) -> u64 {
         self.by_edge.get(&node).map_or(0, |terminals| terminals.bound.len())
     }
@@ -127,17 +127,17 @@ impl Roster {
         self.split(nos).values().fold(TerminalSet::new(), |all, part| all | part)
     }
 
-    /// The link on which deliveries reach a terminal.
+    /// Returns the link of a terminal's edge, if that edge is live.
     pub(super) fn link_of(&self, no: TerminalNo) -> Option<LinkId> {
         self.edges.get(self.edge_of(no)?)?.live_link()
     }
 
-    /// The same, if the link speaks this level.
+    /// Returns the link of a terminal's edge, if that edge is live and has at least this level.
     pub(super) fn link_speaking(&self, no: TerminalNo, level: Level) -> Option<LinkId> {
         self.edges.get(self.edge_of(no)?).filter(|edge| edge.speaks(level))?.live_link()
     }
 
-    /// The binding of a terminal, under its number or, from before it had one, under its name.
+    /// Returns a terminal's binding, which is under its number or, if it was bound without one, under its name.
     pub(super) fn bound_as(
         &self,
         tables: &Tables,
@@ -147,7 +147,7 @@ impl Roster {
         self.binding_of(app, terminal, tables.terminal_no(app, terminal))
     }
 
-    /// As above, of a terminal with this number.
+    /// Like `bound_as`, for a caller that has already looked up the number.
     pub(super) fn binding_of(
         &self,
         app: AppId,
@@ -161,7 +161,7 @@ impl Roster {
         })
     }
 
-    /// Who of `nos` is bound and not live: a page may bring them anything they are owed.
+    /// Returns the terminals in `nos` that are bound but not live. They may pull any of their pending pushes.
     pub(super) fn catching_up(&self, nos: &TerminalSet) -> TerminalSet {
         self.by_edge.values().fold(TerminalSet::new(), |all, edge| all | &((&edge.bound & nos) - &edge.live))
     }
@@ -198,8 +198,8 @@ impl Roster {
         true
     }
 
-    /// The same for a connection that must get no push that is accepted from now on. The streams of a link overtake each
-    /// other, most of all at an edge that was paused, so the order also travels among the deliveries.
+    /// Like `ask_to_unbind`, for a connection that must get no push that is accepted from now on. The streams of a link
+    /// overtake each other, most of all at an edge that was paused, so the order also travels among the deliveries.
     pub(super) fn shut_out(
         &self,
         out: &mut Output,
@@ -215,7 +215,7 @@ impl Roster {
         self.ask_to_unbind(out, app, terminal, binding, reason)
     }
 
-    /// Tells every edge of a revocation, in both of those ways. `terminal` is absent for all of the app.
+    /// Sends a revocation to every edge, on the deliver and control streams. No `terminal` means the whole app.
     pub(super) fn revoke(
         &self,
         cx: &mut Context,
@@ -249,14 +249,14 @@ impl Roster {
 
     // ------------------------------------------------------------ changes
 
-    /// A new connection takes the place of whatever `who` had.
+    /// Binds a new connection, and replaces any earlier binding of `who`.
     pub(super) fn bind(&mut self, who: Who, binding: Binding) {
         let numbered = match who {
             Who::Numbered(no) => Some(no),
             Who::Named(..) => None,
         };
-        // The epoch was just made: no binding has a higher one, unless a newer leader exists, and then this one's
-        // answers reach nobody.
+        // The epoch is new, so a binding with a higher one can only come from a newer leader. In that case, no edge
+        // receives this leader's replies.
         let Ok(old) = self.presence.bind(who, binding) else { return };
         if let Some(no) = numbered {
             if let Some(old) = old {
@@ -414,7 +414,7 @@ impl Roster {
         terminal: &TerminalId,
         binding: Binding,
     ) -> Result<Option<Binding>, Binding> {
-        // From before it had this number, or from after it had lost it.
+        // The terminal may also be bound by name, from before it got this number or after it lost it.
         let named = Who::Named(binding.app, terminal.clone());
         let unnumbered = self.presence.get(&named).copied().filter(|_| *who != named);
         if let Some(newer) = unnumbered.filter(|other| other.epoch > binding.epoch) {
@@ -449,7 +449,7 @@ impl Roster {
         is_new
     }
 
-    /// Nothing happens unless the terminal is bound with this epoch.
+    /// Sets whether a terminal is live. Does nothing unless the terminal is bound with this epoch.
     pub(super) fn set_live(&mut self, no: TerminalNo, epoch: Epoch, live: bool) {
         let Some(node) = self.presence.set_live(no, epoch, live) else { return };
         let Some(terminals) = self.by_edge.get_mut(&node) else { return };
@@ -460,7 +460,7 @@ impl Roster {
         }
     }
 
-    /// Returns the number it was bound under.
+    /// Removes a binding, and returns its terminal number, if it has one.
     pub(super) fn unbind(&mut self, who: &Who, binding: Binding) -> Option<TerminalNo> {
         self.presence.unbind(who, binding.epoch);
         let Who::Numbered(no) = *who else { return None };
@@ -468,7 +468,7 @@ impl Roster {
         Some(no)
     }
 
-    /// Returns the numbered terminals that were bound there.
+    /// Removes all bindings of an edge, and returns the numbered terminals among them.
     pub(super) fn unbind_all_at(&mut self, node: NodeId) -> TerminalSet {
         self.presence.begin_generation(node);
         self.presence.end_earlier(node);

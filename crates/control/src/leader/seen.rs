@@ -6,17 +6,17 @@ use raft_store::{Command, CommandBody};
 
 use super::{context::Context, event::Answer, output::Waiting};
 
-/// Blocks of 65,536 terminals in one command: 1 MiB at most.
+/// The most blocks of 65,536 terminals in one command, which limits it to 1 MiB.
 const BLOCKS_AT_ONCE_MAX: u32 = 128;
 
-/// Terminals of one day. What is lost with the leader, the next one gathers again from whoever is still connected.
+/// The terminals seen on one day. If the leader is lost, the next one collects those that are still connected.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
-    /// Days since the epoch, UTC.
+    /// The day, counted from the Unix epoch in UTC.
     day: u32,
-    /// In the log already.
+    /// The terminals that are recorded in the log.
     recorded: TerminalSet,
-    /// Not yet.
+    /// The terminals that have yet to be proposed.
     fresh: TerminalSet,
 }
 
@@ -25,14 +25,14 @@ impl Seen {
         Self { day, ..Self::default() }
     }
 
-    /// A terminal is connected, or has used its inbox.
+    /// Notes that a terminal is connected, or has used its inbox.
     pub(super) fn note(&mut self, no: TerminalNo) {
         if no.is_registered() && !self.recorded.contains(no) {
             self.fresh.insert(no);
         }
     }
 
-    /// When a day begins, whoever is connected was seen on it.
+    /// Starts a new day if the date has changed. The terminals that are connected count as seen on it.
     pub(super) fn follow_day<'a>(
         &mut self,
         cx: &mut Context,
@@ -42,7 +42,7 @@ impl Seen {
         if day == self.day {
             return;
         }
-        // Yesterday's last; should it be lost, they were seen a day less.
+        // Propose the rest of the previous day once. If that fails, these terminals are not recorded for that day.
         let terminals = self.take();
         if !terminals.is_empty() {
             let body = CommandBody::RecordSeen { day: self.day, terminals };
@@ -53,7 +53,7 @@ impl Seen {
         *self = Self { fresh: registered.into(), ..Self::new(day) };
     }
 
-    /// What to propose, if anybody is new or a day is too old to keep.
+    /// Returns the command to propose, if there are terminals to record or an old day to purge.
     pub(super) fn record(&mut self, cx: &Context) -> Option<(CommandBody, Waiting)> {
         if self.fresh.is_empty() && !cx.tables.seen_old(cx.now.wall_ms) {
             return None;
@@ -63,12 +63,12 @@ impl Seen {
         Some((CommandBody::RecordSeen { day, terminals: terminals.clone() }, Waiting::Seen(day, terminals)))
     }
 
-    /// If terminals wait to be recorded: a number that changes whenever some have been.
+    /// Returns a progress marker while terminals wait to be recorded. It changes whenever some have been recorded.
     pub(super) fn unrecorded(&self) -> Option<u64> {
         (!self.fresh.is_empty()).then(|| self.recorded.len())
     }
 
-    /// Returns whether to record more at once.
+    /// Handles the result of a `RecordSeen`, and returns whether to record more at once.
     pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &Answer) -> bool {
         if day == self.day {
             let into = if result.is_ok() { &mut self.recorded } else { &mut self.fresh };
@@ -77,7 +77,7 @@ impl Seen {
         result.is_ok() && !self.fresh.is_empty()
     }
 
-    /// Takes a part out that fits into a command.
+    /// Takes as many unrecorded terminals as fit in one command.
     fn take(&mut self) -> TerminalSet {
         let mut part = self.fresh.clone().into_bitmap();
         let Some(first) = part.min() else { return TerminalSet::new() };

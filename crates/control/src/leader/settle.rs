@@ -12,13 +12,13 @@ use super::{
     collapse, context::Context, drops, in_flight::InFlightPushes, periodic_tasks::Round, withheld::Withheld,
 };
 
-/// Where each search goes on. A search reads one page of `limit` pushes, and returns whether the next should follow at once.
+/// The position of each search. A search reads a page of `limit` pushes, and returns whether to read the next at once.
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     withdrawn: Round,
     replaced: Round,
     handed: Round,
-    /// QoS 0 pushes after this one, up to the next, may not have been settled for those who are not online.
+    /// QoS 0 pushes after this id, up to `offline_upto`, may not have been dropped for offline terminals yet.
     offline_from: PushId,
     offline_upto: PushId,
     /// Drops that are to be proposed again. Bounded by the pending pushes.
@@ -30,7 +30,7 @@ impl Settling {
         Self { offline_upto: inherited, ..Self::default() }
     }
 
-    /// Withdrawals whose question or answer was lost: ask again, and settle whom no edge can answer for.
+    /// Repeats withdrawals, in case a request or response was lost, and settles the terminals that have disconnected.
     pub(super) fn settle_lost(
         &mut self,
         cx: &mut Context,
@@ -132,7 +132,7 @@ impl Settling {
         drop_offline(cx, flight, withheld, pushes);
     }
 
-    /// The push after which that work continues, unless it is finished.
+    /// Returns the push after which `settle_offline` continues, or `None` if it has finished.
     pub(super) fn offline_position(&self) -> Option<PushId> {
         let inherited = (self.offline_from < self.offline_upto).then_some(self.offline_from);
         inherited

@@ -18,24 +18,24 @@ use fabric_core::link::PushMap;
 use net::spans::{self, Span};
 use tables::effect::AcceptedPush;
 
-/// From accepted until the leader hears of a terminal's acknowledgement.
+/// The histogram of the time from a push's acceptance until the leader receives a terminal's acknowledgement.
 const ACKNOWLEDGED_SECONDS: &str = "carillon_push_acknowledged_seconds";
-/// Pushes that are timed at once; beyond, the oldest are given up.
+/// The most pushes that are timed at once. Beyond that, the oldest are discarded.
 const TIMED_MAX: usize = 64 * 1024;
-/// Who has not answered after so long is not waited for.
+/// How long after its acceptance a push is timed.
 const TIMED_FOR_MS: u64 = 300_000;
-/// The same for a span, which nobody sees before it ends.
+/// The longest duration of a span. It is shorter, because a span is not visible until it ends.
 const TRACED_FOR_MS: u64 = 30_000;
-/// Of a push that goes out in waves, so many have spans.
+/// The most waves of one push that get spans.
 const TRACED_DISPATCHES_MAX: u8 = 8;
-/// Pushes whose dispatches are counted for that.
+/// The most pushes whose traced waves are counted.
 const COUNTED_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(super) struct Timings {
     acknowledged: metrics::Histogram,
     timed: PushMap<Timed>,
-    /// When spans end at the latest, the earliest first.
+    /// The deadlines of the open spans, earliest first.
     span_ends: VecDeque<(u64, PushId)>,
     traced_dispatches: BTreeMap<PushId, u8>,
 }
@@ -48,11 +48,11 @@ struct Timed {
     span: Option<Box<Span>>,
 }
 
-/// A push while it is handed to edges.
+/// The timing of a push while it is being dispatched.
 #[derive(Debug)]
 pub(super) struct Dispatching {
     push: PushId,
-    /// For the edges.
+    /// The timing that is sent to the edges.
     pub(super) timing: Timing,
     span: Option<Span>,
 }
@@ -73,7 +73,7 @@ impl Timings {
         }
     }
 
-    /// A wave counts from now: until now it was meant to wait.
+    /// Starts timing a dispatch. A wave is timed from now, because its wait until now was intended.
     pub(super) fn begin(&mut self, now_ms: u64, push: &AcceptedPush) -> Dispatching {
         let span = spans::are_on().then(|| self.dispatch_span(push)).flatten();
         let accepted_at_ms = push.accepted_at_ms.unwrap_or(LeaderMs(now_ms));
@@ -93,7 +93,7 @@ impl Timings {
         Some(span.with("carillon.push", push.of.0))
     }
 
-    /// The edges of these terminals were sent it.
+    /// Records that the push was sent to the edges of these terminals, and starts waiting for their receipts.
     pub(super) fn handed(&mut self, now_ms: u64, dispatching: Dispatching, terminals: TerminalSet) {
         let Dispatching { push, timing, span } = dispatching;
         if let Some(span) = span {
@@ -121,7 +121,7 @@ impl Timings {
         }
     }
 
-    /// An edge reports these. What it repeats counts once.
+    /// Records the latency of the acknowledgements in these receipts. A repeated receipt counts once.
     pub(super) fn heard(&mut self, now_ms: u64, receipts: &[Receipt]) {
         // Pushes of one log entry have taken the same time, and are recorded together.
         let mut runs: Vec<(u64, u64)> = Vec::new();
@@ -148,7 +148,7 @@ impl Timings {
         }
     }
 
-    /// Gives up on those who take too long.
+    /// Ends the spans and the timings that have exceeded their limits.
     pub(super) fn tick(&mut self, now_ms: u64) {
         while let Some((_, push)) = self.span_ends.pop_front_if(|(at_ms, _)| *at_ms <= now_ms) {
             self.timed.get_mut(push).into_iter().for_each(Timed::end_span);
@@ -156,7 +156,7 @@ impl Timings {
         while self.give_up_oldest(|oldest| oldest.accepted_at_ms + TIMED_FOR_MS <= now_ms) {}
     }
 
-    /// Returns whether a push was given up.
+    /// Stops timing the oldest push if `is_due` selects it, and returns whether it did.
     fn give_up_oldest(&mut self, is_due: impl FnOnce(&mut Timed) -> bool) -> bool {
         let Some((push, _)) = self.timed.iter_from(PushId(0)).next() else { return false };
         let Some(mut oldest) = self.timed.remove_if(push, is_due) else { return false };
@@ -181,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    /// Seconds, and how many terminals.
+    /// The recorded samples, as seconds and number of terminals.
     #[derive(Default)]
     struct Recorded(Mutex<Vec<(f64, usize)>>);
 

@@ -15,10 +15,10 @@ use super::{
     shares::Shares, unreported::Unreported,
 };
 
-/// So many terminals of deleted apps are disconnected in one tick.
+/// The number of terminals of deleted apps that one tick disconnects.
 const UNBOUND_PER_STEP: usize = 1_000;
 
-/// What the end of a connection changes.
+/// The state that handling the end of a connection borrows.
 pub(super) struct Unbinder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) binds: &'a BindQueue,
@@ -28,8 +28,8 @@ pub(super) struct Unbinder<'a> {
 }
 
 impl Unbinder<'_> {
-    /// A connection ended. Its session is detached if the connection still holds it.
-    /// `is_under_way`: a session of the terminal may be on its way into the tables.
+    /// Handles the end of a connection, and detaches its session if the connection still holds it. `is_under_way` means
+    /// that a command that creates a session for the terminal may be uncommitted.
     pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, state)) = self.roster.edges.on(link) else { return };
@@ -80,10 +80,10 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Terminals were deleted: whoever of them is connected goes.
+    /// Disconnects the deleted terminals that are connected.
     pub(super) fn terminals_deleted(&mut self, app: AppId, terminals: Vec<(TerminalNo, TerminalId)>) {
         for (no, id) in terminals {
-            // It has no number any more that its binding would be found by later.
+            // Remove the binding now: the id has lost its number, so a later lookup would not find it.
             for who in [Who::Numbered(no), Who::Named(app, id.clone())] {
                 if let Some(binding) = self.roster.presence().get(&who).copied() {
                     self.send_off(&who, Some(&id), binding, UnbindReason::Deleted);
@@ -144,12 +144,12 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Ends the connection of a terminal that is gone, and forgets it.
+    /// Closes a terminal's connection, and removes its binding without waiting for the edge.
     fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding, reason: UnbindReason) {
         if let Some(terminal) = terminal {
             self.roster.shut_out(&mut self.cx.out, terminal, binding, reason);
         } else if let Some(link) = self.roster.edges.link(binding.edge) {
-            // Its number is nobody's any more. Its edge tells again whom it holds, and is told to let this one go.
+            // The id is unknown, so close the link. The edge's resume reports the terminal, which is then refused.
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {

@@ -57,8 +57,8 @@ impl Leader {
         }
     }
 
-    /// A step was answered. If it left items that were due before it began, the next one follows at once: other proposals
-    /// have had their turn in between. What became due meanwhile waits for the tick, so that a trickle costs few entries.
+    /// Handles the result of a step. If it left items that were due before it began, the next step follows at once:
+    /// other proposals have had their turn. Newer items wait for the tick, so that a trickle costs few entries.
     pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &Answer) {
         let began_ms = self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.go_on(task);
@@ -73,7 +73,7 @@ impl Leader {
         self.begin_other_task_of_queue(task);
     }
 
-    /// Everything that one page of a search proposed was answered, and there is another page.
+    /// Continues a search with its next page, once all proposals of the last page have completed.
     pub(super) fn page_answered(&mut self, task: PeriodicTask, result: &Answer) {
         self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.rest(self.cx.now, task);
@@ -204,7 +204,7 @@ impl Leader {
             }
             PeriodicTask::CountTotals => {
                 self.cluster.count_totals(&cx.tables);
-                // The hint that they changed may have been lost.
+                // The hint of a quota change may have been lost.
                 self.quotas.follow(cx, &self.roster.edges);
                 None
             }

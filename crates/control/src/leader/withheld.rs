@@ -11,25 +11,25 @@ use tables::OwedRow;
 
 use super::user_changes::UserChanges;
 
-/// Older pushes, and from whom a newer one takes each back.
+/// The older pushes that a collapse replaces, each with the terminals for which it is replaced.
 pub(super) type Replaced = Vec<(PushId, TerminalSet)>;
 
-/// What may be handed out of the tables at this moment.
+/// The limits on which stored pushes may be sent at this moment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Offer<'a> {
-    /// The last push dispatched: later ones come live.
+    /// The last dispatched push. Later ones are sent when they are dispatched.
     pub(super) upto: PushId,
     pub(super) withheld: &'a Withheld,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Withheld {
-    /// With the number of proposals under way.
+    /// The pushes being recalled, each with its number of outstanding proposals.
     recalls: BTreeMap<PushId, u32>,
-    /// By the push that replaces.
+    /// The pushes being replaced, by the push that replaces them.
     collapses: BTreeMap<PushId, Replaced>,
     log_outs: BTreeMap<TerminalNo, BTreeSet<PushId>>,
-    /// By the id under which the push was dispatched.
+    /// The terminals for which a push is being dropped, by the id under which the push was dispatched.
     drops: BTreeMap<PushId, TerminalSet>,
     pub(super) user_changes: UserChanges,
 }
@@ -43,14 +43,14 @@ impl Withheld {
         Some(row.head.id()).filter(|push| self.drops.get(push).is_some_and(|nos| nos.contains(no)))
     }
 
-    /// Whether `push` is taken back from `no` by what is being committed.
+    /// Returns whether a recall, collapse or logout that is being committed withholds `push` from `no`.
     pub(super) fn is_from(&self, push: PushId, no: TerminalNo) -> bool {
         let of = |(old, nos): &(PushId, TerminalSet)| *old == push && nos.contains(no);
         let logs_out = self.log_outs.get(&no).is_some_and(|pushes| pushes.contains(&push));
         logs_out || self.is_recalling(push) || self.collapses.values().flatten().any(of)
     }
 
-    /// Whether `push` is taken back from any of `nos` by what is being committed.
+    /// Returns whether a recall, collapse or logout that is being committed withholds `push` from any of `nos`.
     pub(super) fn is_from_any(&self, push: PushId, nos: &TerminalSet) -> bool {
         let of = |(old, from): &(PushId, TerminalSet)| *old == push && from.intersection_len(nos) > 0;
         let logs_out = self.log_outs.iter().any(|(no, pushes)| nos.contains(*no) && pushes.contains(&push));
@@ -65,8 +65,8 @@ impl Withheld {
         *self.recalls.entry(push).or_default() += 1;
     }
 
-    /// Returns whether the matter is decided: by one proposal that is done, whatever becomes of others, or by the last
-    /// that fails.
+    /// Ends one proposal of a recall. Returns whether the outcome is known: this one succeeded, or was the last to
+    /// fail.
     pub(super) fn end_recall(&mut self, push: PushId, is_done: bool) -> bool {
         if !is_done && let Some(proposals @ 2..) = self.recalls.get_mut(&push) {
             *proposals -= 1;
@@ -76,7 +76,7 @@ impl Withheld {
         true
     }
 
-    /// Not while another of this terminal is under way.
+    /// Starts withholding the pushes of a logout. Returns `false` if the terminal already has a logout in progress.
     pub(super) fn begin_log_out(&mut self, no: TerminalNo, pushes: BTreeSet<PushId>) -> bool {
         let is_first = !self.log_outs.contains_key(&no);
         self.log_outs.entry(no).or_insert(pushes);

@@ -17,13 +17,13 @@ use fabric_core::link::Handed;
 use super::Shares;
 use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
-/// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
+/// How long an ended connection keeps its pushes, because its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
 /// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it. On a link
 /// of level 9, the wait begins only with a receipt that does not settle the push.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
-/// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
+/// A member whose connection has ended. It keeps its pushes until its last receipts have had time to arrive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaving {
     at_ms: u64,
@@ -60,7 +60,7 @@ impl InPlace {
 }
 
 impl Shares {
-    /// Deliveries reach a terminal now, or no longer.
+    /// Sets whether a member can be assigned pushes. A paused member cannot.
     pub(in crate::leader) fn set_live(&mut self, no: TerminalNo, live: bool) {
         self.turns.set_live(no, live && !self.paused.contains_key(&no));
     }
@@ -82,7 +82,7 @@ impl Shares {
         }
     }
 
-    /// The subscriptions of a bound terminal may have changed.
+    /// Updates the memberships of a bound terminal from the tables, after its subscriptions may have changed.
     pub(in crate::leader) fn refresh_member(
         &mut self,
         cx: &mut Context,
@@ -135,8 +135,8 @@ impl Shares {
         }
     }
 
-    /// `member` has `push` for `share` already. False if another member has been given it meanwhile; true also if
-    /// nobody is to get it any more.
+    /// Records that `member` already has `push` for `share`. Returns `false` only if the push is still pending and has
+    /// been assigned to another member meanwhile.
     pub(in crate::leader) fn claim(
         &mut self,
         cx: &Context,
@@ -158,7 +158,7 @@ impl Shares {
         self.turns.claim(share, push, member, begun)
     }
 
-    /// A connection ended. What it holds goes back when its receipts have had time to come.
+    /// Handles the end of a member's connection. The member keeps its pushes while its last receipts may arrive.
     pub(in crate::leader) fn member_disconnected(
         &mut self,
         now: Now,
@@ -196,7 +196,7 @@ impl Shares {
         }
     }
 
-    /// An edge that resumes has this terminal.
+    /// Restores the memberships of a terminal that a resuming edge has reported.
     pub(in crate::leader) fn member_restored(
         &mut self,
         cx: &mut Context,
@@ -269,8 +269,8 @@ impl Shares {
         self.member_gone(no);
     }
 
-    /// What the edge's members hold for their shares. Returns the frames that reclaim what another member has been given
-    /// meanwhile.
+    /// Restores the pushes that an edge's members hold for their shares. Returns the frames that reclaim those that
+    /// another member has been assigned meanwhile.
     pub(in crate::leader) fn restore(
         &mut self,
         cx: &Context,
@@ -286,7 +286,7 @@ impl Shares {
             reported.iter().partition(|(held, _)| roster.is_bound_at(held.member, node));
         let mut told: BTreeSet<(PushId, TerminalNo)> =
             reported.iter().map(|(held, _)| (held.push, held.share)).collect();
-        // A receipt that is not committed names the share alone.
+        // An uncommitted receipt names only the share, not the member.
         let shares = cx.tables.share_numbers();
         for (push, set) in in_flight {
             told.extend((set & &shares).iter().map(|share| (*push, share)));
@@ -321,7 +321,7 @@ impl Shares {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
         for (push, share) in told {
-            // Whoever is to answer: until then nobody else gets it.
+            // The member is unknown, but no other may get the push until the receipt arrives.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
@@ -413,7 +413,7 @@ impl Shares {
         }
     }
 
-    /// Whether [`Self::await_receipt`] holds this push.
+    /// Returns whether [`Self::await_receipt`] holds this push.
     pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.holder(share, push) == Some(share)
             && matches!(
@@ -435,20 +435,20 @@ impl Shares {
             && !records_exchanges(cx, member)
     }
 
-    /// No receipt of its connection is waited for: what it holds goes back.
+    /// Returns a member's pushes to their shares at once, without waiting for its receipts.
     pub(in crate::leader) fn member_gone(&mut self, no: TerminalNo) {
         self.leaving.remove(&no);
         self.turns.gone(no);
     }
 
-    /// Those of `nos` that are not bound any more left without a word.
+    /// Calls `member_gone` for the members in `nos` that are not bound any more.
     pub(in crate::leader) fn members_gone(&mut self, roster: &Roster, nos: &TerminalSet) {
         let gone: Vec<_> =
             self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
         gone.into_iter().for_each(|no| self.member_gone(no));
     }
 
-    /// An edge lost its link: its members are given nothing until it resumes.
+    /// Stops assigning pushes to the members of an edge that has lost its link, until the edge resumes.
     pub(in crate::leader) fn members_unreachable(&mut self, roster: &Roster, node: NodeId) {
         let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
         members.into_iter().for_each(|no| self.turns.set_live(no, false));
@@ -571,7 +571,7 @@ impl Shares {
         self.found_begun.push((held, cx.tables.session(held.member).map(|it| it.session)));
     }
 
-    /// Returns the pushes whose exchange has ended without PUBLISH, and settles those whose session has ended.
+    /// Gives back the pushes whose exchange has ended without PUBLISH, and settles those whose session has ended.
     pub(super) fn check_found_begun(&mut self, cx: &Context, is_selected: impl Fn(TerminalNo) -> bool) {
         self.found_begun.retain(|&(SharedInFlight { push, share, member }, session)| {
             if !is_selected(member) {
@@ -593,7 +593,7 @@ impl Shares {
         });
     }
 
-    /// Members that are not connected hold what they have begun for as long as their sessions live.
+    /// Releases the begun exchanges of disconnected members once the push is settled or the session has ended.
     pub(in crate::leader) fn check_absent_members(&mut self, cx: &mut Context) {
         self.check_found_begun(cx, |_| true);
         for (member, held) in self.turns.absent() {
@@ -612,7 +612,7 @@ impl Shares {
         }
     }
 
-    /// [MQTT-4.8.2-5]: what it had begun goes to nobody else.
+    /// Settles the QoS 2 pushes that an ended session had begun, which must go to no other member ([MQTT-4.8.2-5]).
     fn member_session_ended(&mut self, cx: &mut Context, member: TerminalNo) {
         let begun = self.turns.session_ended(member);
         self.drops.extend(receipts(cx, begun, outcome_of_begun(cx)));
@@ -643,7 +643,7 @@ fn records_exchanges(cx: &Context, member: TerminalNo) -> bool {
     cx.tables.session(member).is_some_and(|it| it.expiry_s != 0)
 }
 
-/// Returns whether that holds for every member of a share.
+/// Returns whether every member of a share has a persistent session.
 fn all_record_exchanges(cx: &Context, share: TerminalNo) -> bool {
     cx.tables.share_members(share).iter().all(|(member, _)| records_exchanges(cx, *member))
 }
@@ -653,7 +653,7 @@ fn outcome_of_begun(cx: &Context) -> Outcome {
     if cx.tables.level() >= Level::V0_4 { Outcome::Sent } else { Outcome::Dropped(DropReason::SessionGone) }
 }
 
-/// `held`: as (push, share).
+/// Returns a receipt with `outcome` for each pair of push and share in `held` that is still pending.
 fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> Vec<Receipt> {
     held.into_iter()
         .filter(|(push, share)| cx.tables.is_pending(*push, *share))

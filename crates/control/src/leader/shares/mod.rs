@@ -41,16 +41,16 @@ use super::{
     withheld::Offer,
 };
 
-/// Reads of the tables for one share after one event; what is left is done after the next.
+/// The most reads of the tables for one share after one event. The remaining work continues after the next event.
 const READS_PER_EVENT_MAX: usize = 64;
-/// The same for the pushes that those reads find.
+/// The number of pushes found by those reads after which no further read starts.
 const PUSHES_PER_EVENT_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct Shares {
-    /// Whose turn it is, and who holds what.
+    /// The choice of the next member, and the pushes that each member holds.
     turns: ShareTurns,
-    /// Members whose connection ended, and who hold something.
+    /// The members whose connection has ended, and whose last receipts may still arrive.
     leaving: BTreeMap<TerminalNo, members::Leaving>,
     /// The pushes that their share holds in place of a member.
     held_in_place: BTreeMap<(PushId, TerminalNo), members::InPlace>,
@@ -61,7 +61,7 @@ pub(super) struct Shares {
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,
     last_assignment: Option<Assignment>,
-    /// By push and share. Bounded by the batches of receipts that are being committed.
+    /// The proposed `Begin` steps, by push and share. Bounded by the batches of receipts that are being committed.
     begins: BTreeMap<(PushId, TerminalNo), begins::ProposedBegin>,
     /// The held pushes whose exchange was found in the tables or in `begins`. Such an exchange may end without a receipt.
     found_begun: Vec<(SharedInFlight, Option<SessionId>)>,
@@ -73,7 +73,7 @@ impl Shares {
         Self { turns: ShareTurns::after(inherited), ..Self::default() }
     }
 
-    /// Of the shares with a connected member, or with something held.
+    /// Returns the numbers of the shares that have a connected member or a held push.
     pub(super) fn numbers(&self) -> &TerminalSet {
         self.turns.numbers()
     }
@@ -96,24 +96,24 @@ impl Shares {
         held.map(|(push, share)| (push, TerminalSet::one(share)))
     }
 
-    /// Whether `push` waits for another member, and no member has written it.
+    /// Returns whether `push` waits for another member, and has not been written to any.
     pub(super) fn is_unwritten(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.is_unwritten(share, push)
     }
 
-    // ------------------------------------------------------------ giving
+    // ------------------------------------------------------------ assigning pushes
 
-    /// Every edge has told what its members hold: from now on what is in the tables is given.
+    /// Records that every edge has reported what its members hold, so that earlier leaders' pushes can be assigned.
     pub(super) fn set_whole(&mut self) {
         self.turns.set_whole();
     }
 
-    /// `push` was left out, and may have to be given after all.
+    /// Makes every share read its pending pushes again from `push`, which was skipped and may still be pending.
     pub(super) fn read_again_from(&mut self, push: PushId) {
         self.turns.read_again_from(push);
     }
 
-    /// Gives the shares' members what they have room for. After every event.
+    /// Assigns pending pushes to the members that have room for them. Called after every event.
     pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, handed: &mut Handed, offer: Offer<'_>) {
         for share in self.turns.take_ready() {
             self.serve_share(cx, roster, handed, offer, share);
@@ -228,8 +228,8 @@ impl Shares {
         }
     }
 
-    /// A push is dispatched: one member of each share in its audience gets it, if there is room.
-    /// The edges in `kept_by` have the message.
+    /// Assigns a newly dispatched push to one member of each share in its audience, if a member has room. The edges in
+    /// `kept_by` already have the message.
     pub(super) fn dispatch(
         &mut self,
         cx: &mut Context,
@@ -261,7 +261,7 @@ impl Shares {
     ) {
         let SharedInFlight { push, share, member } = delivery.to;
         let Some(link) = roster.link_of(member) else {
-            // Not reached at the moment: another is tried.
+            // The member's edge is not live, so the push goes back to the share.
             return self.turns.not_written(share, push, member);
         };
         self.flush(cx);
@@ -381,7 +381,7 @@ impl Shares {
         });
     }
 
-    /// Receipts of an edge are committed: windows are free again, and what was not written goes to somebody else.
+    /// Handles an edge's committed receipts: frees room in the windows, and returns unwritten pushes to their shares.
     pub(super) fn receipts_committed(
         &mut self,
         cx: &mut Context,
@@ -442,13 +442,13 @@ impl Shares {
         if !roster.is_bound_at(member, node)
             && let Some(link) = roster.link_of(member)
         {
-            // A member that held it before has acknowledged it after all.
+            // An earlier holder has settled the push after all, so withdraw it from the current one.
             let held = SharedInFlight { push, share, member };
             cx.out.deliver(link, Deliver::WithdrawShared(held));
         }
     }
 
-    /// Asks the member that holds a withdrawn push for `share`, if there is one that is connected.
+    /// Withdraws `push` from the member that holds it for `share`. Returns `false` if no connected member holds it.
     pub(super) fn withdraw(
         &self,
         cx: &mut Context,

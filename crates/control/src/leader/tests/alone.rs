@@ -108,7 +108,7 @@ fn subscribe(filter: &str, seq: u64) -> Subscribe {
     Subscribe { seq, app: APP, terminal: tv(0), epoch: EPOCH, bind_no: 1, subscriptions: vec![wanted] }
 }
 
-/// The pushes handed out since the last look, live or in pages.
+/// Takes the actions, and returns the pushes that they deliver, live or in pages.
 fn handed_out(out: &mut Output) -> Vec<PushId> {
     let pushes = |action| match action {
         Action::Deliver(_, Deliver::Push(delivery) | Deliver::Timed(delivery, _)) => vec![delivery.push],
@@ -121,7 +121,7 @@ fn handed_out(out: &mut Output) -> Vec<PushId> {
 #[test]
 fn a_pull_that_takes_long_is_done_in_turns() {
     let (mut b, mut pulls) = (Bench::new(), Pulls::default());
-    // Before its own push lie many broad ones for its neighbours, and each must be read to know that.
+    // Many broad pushes for other terminals of its block come first, and each must be read to rule it out.
     b.register(100);
     for _ in 0..130 {
         b.push(Audience::All, Qos::AtLeastOnce);

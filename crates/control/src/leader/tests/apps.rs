@@ -36,7 +36,7 @@ fn connections_are_counted_in_the_whole_cluster_and_a_takeover_needs_no_place() 
     assert!(matches!(w.reply(a), SessionReplyBody::Bound(_)));
 }
 
-/// No push can name the number any more, so it is returned with the session that the new connection ends.
+/// No push refers to the temporary number, so it is freed with the session that the new connection ends.
 #[test]
 fn a_takeover_of_a_client_with_a_lent_number_leaves_one_connection() {
     let mut w = World::new();
@@ -50,7 +50,7 @@ fn a_takeover_of_a_client_with_a_lent_number_leaves_one_connection() {
     assert_eq!(w.leader.roster.presence().connected(APP), 1);
 }
 
-/// A push may name the number, so it still leads to this client.
+/// A push refers to the temporary number, so the number stays assigned to this client.
 #[test]
 fn a_connection_with_a_lent_number_that_was_taken_over_does_not_come_back_with_its_edge() {
     let mut w = World::new();
@@ -143,7 +143,7 @@ fn a_deleted_terminal_is_disconnected_and_what_its_edge_says_later_harms_nobody(
     let (reply, mut answer) = oneshot::channel();
     w.event(Event::Ask(Question::Connected(APP, reply)));
     assert_eq!(answer.try_recv(), Ok(1));
-    // An old credential lets nobody in, also when the id is registered again.
+    // An old credential is refused, even after the id is registered again.
     w.register(&["tv-1"]);
     let old = Bind { credential_issued_at: w.now.wall_ms / 1_000, no: Some(nos[0]), ..w.bind("tv-1") };
     w.request(a, SessionRequestBody::Bind(old));
@@ -239,7 +239,7 @@ fn a_deleted_app_is_removed_step_by_step_when_its_terminals_are_gone() {
 fn who_was_connected_is_recorded_about_once_a_minute_and_only_who_is_new_on_that_day() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);
-    // The day after they were registered.
+    // Advance to the day after the registration.
     w.now.wall_ms += 24 * 3_600 * 1_000;
     let a = w.link_edge(1);
     let client = w.connect(a, w.bind("tv-1"));
@@ -256,7 +256,7 @@ fn who_was_connected_is_recorded_about_once_a_minute_and_only_who_is_new_on_that
     w.online(a, "tv-1");
     w.pass(61_000);
     assert_eq!(w.tables.command_index(), index, "it is recorded for today");
-    // Whoever is still connected when a day begins was seen on it.
+    // A terminal that is connected when a day begins counts as seen on that day.
     w.now.wall_ms += 24 * 3_600 * 1_000;
     w.pass(200);
     w.pass(61_000);

@@ -8,7 +8,7 @@ fn unacknowledged(packet_id: u16, push: PushId, no: TerminalNo) -> Unacknowledge
     Unacknowledged { packet_id, push, target: no }
 }
 
-/// (packet id, push) of what a session goes on with.
+/// Returns the packet id, push and stage of each delivery that a session resumes.
 fn goes_on(bound: &Bound) -> Vec<(u16, PushId, OutboundStage)> {
     bound.outbound.iter().map(|o| (o.packet_id, o.push, o.stage)).collect()
 }
@@ -89,7 +89,7 @@ fn an_edge_that_tells_again_of_a_terminal_that_went_elsewhere_is_asked_again_to_
     assert_eq!(unbinds(&w.take(again)), 1);
 }
 
-/// In one turn, all those of a large edge would keep heartbeats waiting for longer than edges wait for an answer.
+/// Binding all terminals of a large edge in one turn would delay heartbeats for longer than edges wait for a response.
 #[test]
 fn terminals_of_a_lost_edge_that_connect_elsewhere_are_bound_some_in_each_turn() {
     let ids: Vec<_> = (0..200).map(|n| format!("tv-{n}")).collect();
@@ -161,7 +161,7 @@ fn steps_of_a_qos_2_exchange_are_where_the_session_goes_on_from_on_another_edge(
     assert_eq!(goes_on(&bound), [(5, push, OutboundStage::Begun)]);
 }
 
-/// A page that leaves out what the session knows, and is empty, would be asked for again at once.
+/// If a page left out the resumed deliveries, it could be empty, and the edge would request it again at once.
 #[test]
 fn a_page_brings_its_session_on_also_when_all_of_it_goes_on_from_before() {
     let mut w = World::new();
@@ -191,7 +191,7 @@ fn an_end_of_a_connection_that_was_not_committed_is_asked_for_again() {
     assert!(matches!(w.take(a)[..], [Sent::Closed]));
 }
 
-/// The client may have given up meanwhile: then its edge tells the next link that the connection ended, and nothing more.
+/// The client may have disconnected meanwhile, in which case its edge reports only that on the next link.
 #[test]
 fn a_bind_whose_link_closed_while_it_waited_opens_no_session() {
     let mut w = World::new();

@@ -54,7 +54,7 @@ fn an_acknowledgement_of_a_replaced_push_wins_and_a_lost_edge_leaves_it_as_sent(
     assert!(w.state_has(old, State::Sent, nos[1]));
 }
 
-/// An older push to both terminals, and a newer to the first; the proposal to replace the older is kept back.
+/// Sends a push to both terminals and a newer one to the first. Returns both, and the uncommitted collapse proposal.
 fn replacing(w: &mut World) -> ([PushId; 2], (Token, Command)) {
     let old = push_keyed(w, &["tv-1", "tv-2"]);
     w.commits = false;
@@ -65,7 +65,7 @@ fn replacing(w: &mut World) -> ([PushId; 2], (Token, Command)) {
     ([old, w.tables.applied().last_push], w.held.remove(at))
 }
 
-/// Binds, and asks for the first page.
+/// Binds a terminal, and returns its first page, or `None` if the pull waits.
 fn pull(w: &mut World, a: LinkId, id: &str, no: TerminalNo) -> Option<Vec<PushId>> {
     w.bind_request(a, id, 0);
     let epoch = w.bound(a).expect("bound").epoch;
@@ -105,7 +105,7 @@ fn a_push_stays_for_whoever_the_newer_one_is_recalled_from_before_it_is_replaced
     assert_eq!(owed(w.page(a)), Some(vec![old]));
 }
 
-/// Else one that catches up with a key that changes all the time would wait for ever.
+/// Otherwise a terminal that is catching up would wait forever while pushes with the same key keep arriving.
 #[test]
 fn who_is_catching_up_is_handed_what_is_being_replaced_and_asked_for_it_later() {
     let mut w = World::new();
@@ -134,7 +134,7 @@ fn what_an_earlier_leader_did_not_replace_or_ask_about_is_found_again() {
     let a = w.link_edge(1);
     let bound = w.online(a, "tv-1");
     let old = push_keyed(&mut w, &["tv-1", "tv-2"]);
-    // The hint is lost, and the leader with it.
+    // The hint is lost, and then the leader changes.
     w.commit_unseen(Command::own(keyed(&["tv-1", "tv-2"])));
     w.change_leader();
     w.hello(LinkId(102), 1);
@@ -154,7 +154,7 @@ fn what_an_earlier_leader_did_not_replace_or_ask_about_is_found_again() {
     w.pass(200);
     assert!(w.state_has(old, State::Collapsed, nos[1]));
     assert_eq!(withdrawals(&w.take(LinkId(102))), [(old, TerminalSet::one(nos[0]))]);
-    // The question is lost, and asked again.
+    // The edge does not respond, so the leader repeats the withdrawal.
     w.pass(2_000);
     w.pass(2_000);
     assert!(!withdrawals(&w.take(LinkId(102))).is_empty());

@@ -8,7 +8,7 @@ use crate::{DrainState, Moves};
 
 const REFUSING: Intake = Intake { is_drained: true, refuses: true, ..Intake::OPEN };
 
-/// Edges 1, 2, … with so many terminals each.
+/// Returns a world whose edges 1, 2, … have these numbers of terminals.
 fn world<const N: usize>(terminals: [u64; N]) -> (World, [LinkId; N]) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::V0_2, settings: ClusterSettings::default() });
@@ -19,7 +19,7 @@ fn world<const N: usize>(terminals: [u64; N]) -> (World, [LinkId; N]) {
     (w, links)
 }
 
-/// Terminals that began on edge `of` connect on a link.
+/// Connects terminals on a link. Their ids are made of `of` and `numbers`.
 fn arrive(w: &mut World, link: LinkId, of: u64, numbers: std::ops::Range<u64>) {
     for number in numbers {
         w.bind_request(link, &format!("{of}-{number}"), 0);
@@ -30,7 +30,7 @@ fn order(w: &mut World, node: u64, rate: u32, relies_on: u64) -> Applied {
     w.apply(CommandBody::Drain { node: NodeId(node), rate, terminals: 0, relies_on: vec![NodeId(relies_on)] })
 }
 
-/// A tick later, with no edge silent.
+/// Sends a heartbeat on each link, and advances by one tick.
 fn tick(w: &mut World, links: &[LinkId]) {
     for link in links {
         w.event(Event::Control(*link, EdgeControl::Heartbeat { nonce: 0, stats: Stats::default() }));
@@ -48,7 +48,7 @@ fn sent_away(w: &mut World, link: LinkId) -> Vec<SendAway> {
     controls(&w.take(link)).into_iter().filter_map(order).collect()
 }
 
-/// How many the first edge is to send away within so many ticks.
+/// Advances by `ticks`, and returns how many terminals the first edge was told to send away.
 fn count_after(w: &mut World, links: &[LinkId], ticks: usize) -> u64 {
     (0..ticks).for_each(|_| tick(w, links));
     sent_away(w, links[0]).iter().map(|order| u64::from(order.count)).sum()

@@ -5,7 +5,7 @@ use super::*;
 const FIRST: LinkId = LinkId(701);
 const SECOND: LinkId = LinkId(702);
 
-/// Edge 7, live at port 1, with a terminal; and another process that says Hello from port 2.
+/// Returns a world where edge 7 is live on port 1 with a terminal, and a duplicate has sent `Hello` from port 2.
 fn with_a_duplicate() -> (World, Client) {
     let mut w = World::new();
     w.register(&["tv-1"]);

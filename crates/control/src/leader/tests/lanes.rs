@@ -42,7 +42,7 @@ fn a_client_that_is_lent_its_old_number_again_is_reached() {
     let a = w.link_edge(1);
     let mut guest = w.connect(a, w.bind("guest"));
     let (before, _) = w.subscribe(&mut guest, "news", Qos::AtLeastOnce);
-    // While a push is kept, the number stays with the name.
+    // While a stored push refers to the number, it stays assigned to this client id.
     w.push_news(Qos::AtLeastOnce);
     w.unbind(&guest, 0);
     let mut guest = w.connect(a, w.bind("guest"));
@@ -94,7 +94,7 @@ fn a_publish_says_whether_anybody_subscribes() {
     assert_eq!(w.publish(a, body()), Ok(PublishOutcome::Accepted));
     w.unsubscribe(&guest, "news");
     assert_eq!(w.publish(a, body()), Ok(PublishOutcome::NoSubscribers));
-    // Whom the edge alone knows is in no audience, and gets it all the same.
+    // A best-effort subscriber is in no audience, but still counts as a subscriber.
     let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
     let b = w.link_edge(2);
     w.event(Event::Control(b, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));

@@ -34,7 +34,7 @@ fn phase(w: &World, push: PushId) -> ReleasePhase {
     w.tables.push(push).and_then(|record| record.release).expect("a plan").phase
 }
 
-/// Two halves, of which the first must be delivered.
+/// Returns a pace of two equal stages, of which the first must be fully delivered.
 fn halves(on_low: OnLow) -> Pace {
     let half = Stage { upto: 5_000, wait_ms: 2_000, delivered_min: 10_000 };
     Pace::Stages { stages: vec![half, Stage { upto: 10_000, wait_ms: 0, delivered_min: 0 }], on_low }
@@ -64,7 +64,7 @@ fn a_scheduled_push_is_handed_out_at_its_time_and_not_before() {
     assert_eq!(page.pushes.iter().map(|owed| owed.push).collect::<Vec<_>>(), [handed[0].push]);
 }
 
-/// What is released later comes later, also to who has been live all the time.
+/// A push that is released later is delivered later, even to a terminal that has been live throughout.
 #[test]
 fn the_order_is_that_of_the_release() {
     let mut w = World::new();

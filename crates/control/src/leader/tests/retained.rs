@@ -10,7 +10,7 @@ fn keep(topic: &str, ttl_ms: Option<u64>) -> PublishBody {
     PublishBody::Retain { message: retained(topic), ttl_ms }
 }
 
-/// The topics of a page, and where it goes on.
+/// Requests a page of retained messages, and returns its topics and the cursor for the next page.
 fn ask(
     w: &mut World,
     link: LinkId,

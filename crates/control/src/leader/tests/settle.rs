@@ -57,7 +57,7 @@ fn an_expired_push_in_flight_to_a_lost_edge_ends_as_sent() {
     assert!(w.state_has(push, State::Sent, nos[0]));
 }
 
-/// Terminals that never answer must not keep others waiting.
+/// Terminals that never respond must not delay the withdrawal of other pushes.
 #[test]
 fn withdrawn_pushes_are_looked_at_in_turn() {
     let mut w = World::new();
@@ -102,7 +102,7 @@ fn a_push_being_recalled_is_handed_to_nobody() {
     let a = w.link_edge(1);
     w.online(a, "tv-1");
     w.commits = false;
-    // Accepted before the recall, but the hint comes to the leader after it was asked.
+    // The push is accepted before the recall, but its hint reaches the leader after the recall request.
     let accept = accept(terminals(&["tv-1"]), Qos::AtLeastOnce);
     let (_, effects) = w.commit_unseen(Command::own(CommandBody::AcceptPush(accept)));
     let next = w.tables.applied().last_push;
@@ -121,7 +121,7 @@ fn a_push_being_recalled_is_handed_to_nobody() {
     assert!(w.state_has(next, State::Cancelled, nos[0]));
 }
 
-/// Asks for a recall, whose proposal is kept back.
+/// Requests a recall, and returns its uncommitted proposal.
 fn recall(w: &mut World, push: PushId) -> (Token, Command) {
     w.commits = false;
     let (reply, _) = oneshot::channel();

@@ -11,7 +11,7 @@ use super::*;
 
 const SHARED: &str = "$share/g/news";
 
-/// Members of one share, each on its edge, live.
+/// Connects clients and subscribes them to one share. Returns the share's number and the live members.
 fn members(w: &mut World, binds: Vec<(LinkId, Bind)>, qos: Qos) -> (TerminalNo, Vec<Client>) {
     let mut clients = Vec::new();
     for (link, bind) in binds {
@@ -24,12 +24,12 @@ fn members(w: &mut World, binds: Vec<(LinkId, Bind)>, qos: Qos) -> (TerminalNo, 
     (share, clients)
 }
 
-/// A world with one member on each of two edges.
+/// Returns a world with one member on each of two edges.
 fn two(lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
     two_at(Level::NEWEST, lasting, qos)
 }
 
-/// The same with links of this level.
+/// Like `two`, with links of this level.
 fn two_at(level: Level, lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
     let mut w = World::new();
     let (a, b) = (w.link_edge_at(1, level), w.link_edge_at(2, level));
@@ -49,7 +49,7 @@ fn two_at(level: Level, lasting: bool, qos: Qos) -> (World, TerminalNo, Client, 
     (w, share, first, second)
 }
 
-/// The pushes given to a client since the last look, as (push, dup).
+/// Takes the frames of a client's link, and returns the pushes assigned to it, each with its DUP flag.
 fn given(w: &mut World, client: &Client) -> Vec<(PushId, bool)> {
     shared_deliveries(&w.take(client.link))
         .into_iter()

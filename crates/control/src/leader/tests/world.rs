@@ -60,7 +60,7 @@ pub(super) struct World {
     pub(super) leader: Leader,
     term: u64,
     pub(super) now: Now,
-    /// What was sent to each link, in order.
+    /// The frames that were sent on each link, in order.
     sent: BTreeMap<LinkId, Vec<Sent>>,
     /// The latest assignment of each push, by link.
     pub(super) assignments: BTreeMap<(LinkId, PushId), Assignment>,
@@ -69,12 +69,12 @@ pub(super) struct World {
     /// The requests that were answered with `Rebound`.
     pub(super) rebounds: Vec<u64>,
     requests: u64,
-    /// The last number used of each edge's lanes.
+    /// The last sequence number used in each lane of each edge.
     seqs: BTreeMap<(u64, Lane), u64>,
-    /// Proposals are kept back while false.
+    /// Whether proposals are committed at once. Otherwise they collect in `held`.
     pub(super) commits: bool,
     pub(super) held: Vec<(Token, Command)>,
-    /// Last: a database whose files are gone before it is closed waits for a second.
+    /// Dropped last, because closing a database whose files are already deleted takes a second.
     log: Log,
 }
 
@@ -118,7 +118,7 @@ impl World {
 
     // ------------------------------------------------------------ the log
 
-    /// Applies a command of the API.
+    /// Commits a command as the API would, and runs the leader until it is idle.
     pub(super) fn apply(&mut self, body: CommandBody) -> Applied {
         let applied = self.commit(Command::own(body));
         self.run();
@@ -151,12 +151,12 @@ impl World {
         }
     }
 
-    /// Applies a command whose hints are lost.
+    /// Commits a command, and returns its hints instead of passing them to the leader.
     pub(super) fn commit_unseen(&mut self, command: Command) -> (Applied, Vec<Effect>) {
         self.log.commit(self.term, self.now, command)
     }
 
-    /// Commits the oldest proposal kept back.
+    /// Commits the oldest proposal in `held`.
     pub(super) fn commit_held(&mut self) {
         let (token, command) = self.held.remove(0);
         let applied = self.commit(command);
@@ -169,7 +169,7 @@ impl World {
         self.run();
     }
 
-    /// Carries out what the leader wants until it wants nothing.
+    /// Carries out the leader's actions until it is idle.
     pub(super) fn run(&mut self) {
         loop {
             let has_more = self.leader.advance_binds(self.now);
@@ -242,7 +242,7 @@ impl World {
         self.sent.remove(&link).unwrap_or_default()
     }
 
-    /// Takes the first frame that is looked for, and leaves the others.
+    /// Removes the first frame that `wanted` matches, and leaves the others.
     fn find<T>(&mut self, link: LinkId, wanted: impl Fn(&Sent) -> Option<T>) -> Option<T> {
         let sent = self.sent.get_mut(&link)?;
         let at = sent.iter().position(|sent| wanted(sent).is_some())?;
@@ -255,7 +255,7 @@ impl World {
         self.event(Event::Tick);
     }
 
-    /// A new leader with nothing but the tables.
+    /// Replaces the leader with one of the next term, which has only the tables.
     pub(super) fn change_leader(&mut self) {
         self.term += 1;
         self.leader = Leader::new(NodeId(9), self.term, self.tables.clone(), SETTINGS, self.now);
@@ -274,7 +274,7 @@ impl World {
         self.event(Event::Opened(link, Caller { level, address: None }, hello));
     }
 
-    /// A process of an edge, at a port of its own.
+    /// Sends `Hello` from an edge process with this incarnation and port.
     pub(super) fn hello_of(&mut self, link: LinkId, edge: u64, incarnation: u64, port: u16) {
         let hello = Hello {
             edge: NodeId(edge),
@@ -285,7 +285,7 @@ impl World {
         self.event(Event::Opened(link, caller, hello));
     }
 
-    /// An edge with no terminals.
+    /// Links and resumes an edge without terminals.
     pub(super) fn link_edge(&mut self, edge: u64) -> LinkId {
         self.link_edge_at(edge, Level::NEWEST)
     }
@@ -297,7 +297,7 @@ impl World {
         link
     }
 
-    /// The edge's next link, on which it reports these bindings, and what its members hold.
+    /// Resumes an edge on a new link, with these bindings and the pushes that its members hold.
     pub(super) fn relink(
         &mut self,
         edge: u64,
@@ -325,7 +325,7 @@ impl World {
         request
     }
 
-    /// The reply to the last request.
+    /// Takes the reply to the last request.
     pub(super) fn reply(&mut self, link: LinkId) -> SessionReplyBody {
         let request = self.requests;
         let reply = self.find(link, |sent| match sent {
@@ -363,13 +363,13 @@ impl World {
         self.event(Event::Receipts(link, Receipts { seq, items, steps: Vec::new() }));
     }
 
-    /// A receipt with the next number of the link.
+    /// Sends a receipt with the edge's next sequence number.
     pub(super) fn answer(&mut self, link: LinkId, push: PushId, no: TerminalNo, outcome: Outcome) {
         let seq = self.next_seq(link, Lane::Receipts);
         self.receipt(link, seq, push, no, outcome);
     }
 
-    /// Returns a share's push from its latest assignment on this link.
+    /// Sends the receipt that gives a push back to its share, for the latest assignment on this link.
     pub(super) fn give_back(&mut self, link: LinkId, push: PushId, share: TerminalNo) {
         let outcome = Outcome::returned(self.assignments.get(&(link, push)).copied());
         self.answer(link, push, share, outcome);
@@ -389,7 +389,7 @@ impl World {
         }
     }
 
-    /// A clean session without expiry; its connection is named like the request.
+    /// Returns a Bind for a clean session without expiry. Its `bind_no` is the id of the next request.
     pub(super) fn bind(&self, id: &str) -> Bind {
         Bind {
             app: APP,
@@ -404,7 +404,7 @@ impl World {
         }
     }
 
-    /// A session that outlives its connection.
+    /// Returns a Bind for a persistent session.
     pub(super) fn lasting(&self, id: &str) -> Bind {
         Bind { clean_start: false, session_expiry_s: 60, ..self.bind(id) }
     }
@@ -421,7 +421,7 @@ impl World {
         })
     }
 
-    /// Binds, and catches up if it has a number: the terminal is live.
+    /// Binds a terminal and, if it has a number, pulls its first page, which makes it live unless more follow.
     pub(super) fn connect(&mut self, link: LinkId, bind: Bind) -> Client {
         let (id, bind_no) = (bind.terminal.clone(), bind.bind_no);
         self.request(link, SessionRequestBody::Bind(bind));
@@ -515,7 +515,7 @@ impl World {
         self.request(client.link, SessionRequestBody::Unbind(unbind));
     }
 
-    /// The edge's answer to Unbind.
+    /// Sends the edge's response to the leader's `Unbind`.
     pub(super) fn unbound(
         &mut self,
         client: &Client,
@@ -540,7 +540,7 @@ impl World {
         self.push(terminals(ids), Qos::AtLeastOnce)
     }
 
-    /// To whoever subscribes to `news`.
+    /// Sends a push to the subscribers of `news`.
     pub(super) fn push_news(&mut self, qos: Qos) -> PushId {
         self.push(Audience::Topic, qos)
     }
@@ -564,7 +564,7 @@ impl Client {
         self.bound.no.expect("a number")
     }
 
-    /// As its edge reports it in Resume.
+    /// Returns the binding as its edge reports it in a resume.
     pub(super) fn report(&self, after: PushId, live: bool) -> BindingReport {
         BindingReport {
             app: APP,
@@ -605,7 +605,7 @@ pub(super) fn message(qos: Qos) -> Message {
     }
 }
 
-/// What a terminal publishes.
+/// Returns a message as a terminal publishes it.
 pub(super) fn published(topic: &str, qos: Qos) -> Message {
     Message { kind: PushKind::Topic, topic: topic.to_owned(), ..message(qos) }
 }
@@ -623,7 +623,7 @@ pub(super) fn accept(audience: Audience, qos: Qos) -> AcceptPush {
     }
 }
 
-/// The pushes of a page.
+/// Returns the push ids of a page.
 pub(super) fn owed(page: Option<Owed>) -> Option<Vec<PushId>> {
     page.map(|page| page.pushes.iter().map(|owed| owed.push).collect())
 }
