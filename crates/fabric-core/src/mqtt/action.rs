@@ -11,10 +11,10 @@ use cluster_proto::{
 
 use super::{packet::Packet, permissions::Permissions, reason::CloseCause, rules::Subject};
 
-/// A message on its way out. The session copies handles, never payloads; what the caller keeps behind the handle
-/// (encoded PUBLISH packets) is its own affair.
+/// A handle to an outgoing message. The session clones handles, never payloads. The caller may keep more behind a
+/// handle, such as encoded PUBLISH packets.
 pub trait MessageHandle: Clone + From<Message> {
-    /// The message.
+    /// Returns the message.
     fn message(&self) -> &Message;
 
     /// Returns whether the first user property is the push's metadata already. Only a session that
@@ -30,53 +30,52 @@ impl MessageHandle for std::sync::Arc<Message> {
     }
 }
 
-/// When an input happens, and how much may be handed out because of it.
+/// The time of an input, and how many bytes the session may write in response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Never goes back.
+    /// The current time, which never decreases.
     pub ms: EdgeMs,
-    /// Bytes of deliveries the connection takes now; one packet may go beyond. 0 while the output is full or the
-    /// lease is over: then what arrives is queued, until [`super::Session::handle_writable`].
+    /// The bytes of deliveries that the connection accepts now; one packet may exceed this. It is 0 while the output is
+    /// full or the lease has expired. Deliveries are then queued until [`super::Session::handle_writable`].
     pub room: usize,
 }
 
-/// Names a request of a session; unique within it.
+/// The number of a request, unique within its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestNo(pub u32);
 
-/// What a session asks of its caller, to be done in order.
+/// An action that the session's caller must perform. Actions must be performed in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action<M> {
     /// Check this credential, then call `handle_authenticated`.
     Authenticate(Box<Credentials>),
-    /// Ask the leader for a binding of the terminal in [`super::Session::grant`], then call `handle_bound`.
+    /// Ask the leader to bind the terminal in [`super::Session::grant`], then call `handle_bound`.
     Bind {
-        /// Discard any session there is.
+        /// Whether an existing session is discarded.
         clean_start: bool,
-        /// Seconds the session shall outlive the connection.
+        /// The Session Expiry Interval, in seconds.
         session_expiry_s: u32,
-        /// Kept with the session.
+        /// The will to store with the session.
         will: Option<Box<Will>>,
     },
     /// Write this packet.
     Send(Packet),
     /// Write this PUBLISH.
     Deliver(Delivery<M>),
-    /// A QoS 1 or 2 PUBLISH: have it committed, then call `handle_published`.
+    /// Commit this QoS 1 or 2 PUBLISH, then call `handle_published`.
     Accept(Box<Incoming>),
-    /// PUBREL of a PUBLISH that was accepted with [`Incoming::exchange`]: have it committed, then call
-    /// `handle_published`.
+    /// Commit the PUBREL for a PUBLISH that was accepted with [`Incoming::exchange`], then call `handle_published`.
     PubRel {
-        /// For the answer.
+        /// The number to pass with the response.
         request: RequestNo,
-        /// Of the exchange.
+        /// The packet id of the exchange.
         packet_id: u16,
     },
-    /// What the application reports of pushes: have it committed, then call `handle_published` if there is a request.
+    /// Commit these application receipts, then call `handle_published` if there is a request.
     AppReceipts {
-        /// For the answer; `None`: QoS 0, or there is none to wait for.
+        /// The number to pass with the response; `None` with QoS 0, or if there is nothing to commit.
         request: Option<RequestNo>,
-        /// `None`: a report that means nothing, to be counted.
+        /// The receipts, or `None` for an ignored report, which is only counted.
         receipts: Option<Box<AppReceipts>>,
     },
     /// Fetch the large message of a queued push again, then call `handle_payload`.
@@ -86,28 +85,28 @@ pub enum Action<M> {
     /// Find out which of these pushes are recalled, then call `handle_recalls`, and `handle_published` if there is a
     /// request.
     CheckShown {
-        /// For the response; `None` with QoS 0.
+        /// The number to pass with the response; `None` with QoS 0.
         request: Option<RequestNo>,
         /// The pushes that the terminal shows.
         pushes: Vec<PushId>,
     },
     /// Store what a registered terminal reports about itself, then call `handle_published` if there is a request.
     ReportProfile {
-        /// For the response; `None` with QoS 0.
+        /// The number to pass with the response; `None` with QoS 0.
         request: Option<RequestNo>,
         /// The new language or time zone.
         change: Box<cluster_proto::profile::ProfileChange>,
     },
     /// The terminal may not publish to the topic of a PUBLISH or of its will: count and log that.
     PublishDenied {
-        /// Valid.
+        /// The denied topic, which is a valid Topic Name.
         topic: Box<str>,
     },
-    /// A QoS 0 PUBLISH: show it to whoever subscribes, without an answer; a retained one is kept besides.
+    /// Relay this QoS 0 PUBLISH to its subscribers, and store it if it is retained. There is no response.
     Relay {
-        /// Checked.
+        /// The validated message.
         message: M,
-        /// From Message Expiry Interval.
+        /// The expiry time, from the Message Expiry Interval.
         expires_at_ms: Option<EdgeMs>,
     },
     /// A QoS 0 PUBLISH that needs a position in the log: have it committed and relayed, then call `handle_published`.
@@ -116,56 +115,56 @@ pub enum Action<M> {
     Subscribing(Box<str>),
     /// Ends one [`Self::Subscribing`] of this filter.
     SubscribingEnded(Box<str>),
-    /// So many messages without status were queued, and are dropped: to be counted.
+    /// Count this many queued messages without status as dropped.
     Dropped(u32),
-    /// A step of an outbound QoS 2 exchange: have it committed, then call `handle_recorded` if there is a request.
+    /// Commit a step of an outbound QoS 2 exchange, then call `handle_recorded` if there is a request.
     Step {
-        /// For the answer, where something waits for it.
+        /// The number to pass with the response, if the session waits for the commit.
         request: Option<RequestNo>,
-        /// Of the exchange.
+        /// The packet id of the exchange.
         packet_id: u16,
-        /// What happens.
+        /// The step to commit.
         step: Step,
     },
-    /// Ask for retained messages, then call `handle_retained`.
+    /// Request a page of retained messages, then call `handle_retained`.
     Retained {
-        /// For the answer.
+        /// The number to pass with the response.
         request: RequestNo,
-        /// Valid and plain.
+        /// A valid filter that is not shared.
         filter: Box<str>,
         /// See [`cluster_proto::link::RetainedAsk::upto`].
         upto: u64,
         /// See [`cluster_proto::link::RetainedAsk::after`].
         after: Option<String>,
     },
-    /// The connection ends: have recorded which retained messages the session is still to get.
+    /// Record which retained messages the session has yet to receive, because its connection is ending.
     RetainedLeft(Vec<RetainedRest>),
-    /// AUTH brought a fresh credential: check it, then call `handle_reauthenticated`.
+    /// Check the new credential from an AUTH packet, then call `handle_reauthenticated`.
     Reauthenticate(Bytes),
-    /// The fresh credential has other rights for the will: have them committed, then call `handle_will_renewed`.
+    /// Commit the will's rights under the new credential, then call `handle_will_renewed`.
     RenewWill(Box<WillRight>),
-    /// Have these replicated, then call `handle_changed`.
+    /// Replicate these subscriptions, then call `handle_changed`.
     Subscribe {
-        /// For the answer.
+        /// The number to pass with the response.
         request: RequestNo,
-        /// Valid, with granted QoS.
+        /// The validated subscriptions, each with its granted QoS.
         subscriptions: Vec<Subscription>,
     },
-    /// Have these removed from the replicated session, then call `handle_changed`.
+    /// Remove these subscriptions from the replicated session, then call `handle_changed`.
     Unsubscribe {
-        /// For the answer.
+        /// The number to pass with the response.
         request: RequestNo,
-        /// As subscribed.
+        /// The filters, as they were subscribed.
         filters: Vec<String>,
     },
-    /// From now on the terminal has a subscription of this filter: add it to the index.
+    /// Add a subscription that has taken effect to the caller's index.
     Subscribed {
-        /// Valid and plain.
+        /// A valid filter that is not shared.
         filter: Box<str>,
-        /// Kept by this edge alone: topic pushes are shown to it beside their audience.
+        /// Whether only this edge keeps the subscription, which then receives topic pushes without status.
         best_effort: bool,
     },
-    /// The reverse of `Subscribed`; also emitted for each before `Close`.
+    /// Remove a subscription from the caller's index. Also emitted for each indexed subscription before `Close`.
     Unsubscribed {
         /// As in `Subscribed`.
         filter: Box<str>,
@@ -174,34 +173,34 @@ pub enum Action<M> {
     },
     /// Wait until the leader has the filters announced so far, or is lost; then call `handle_filters_confirmed`.
     ConfirmFilters(RequestNo),
-    /// What became of a push; goes to the outbox.
+    /// Put a receipt into the outbox.
     Receipt {
         /// The push.
         push: PushId,
-        /// Witnessed.
+        /// The outcome that the session observed.
         outcome: Outcome,
-        /// The share it was for; `None`: for the terminal itself.
+        /// The share that the push was for, or `None` if it was for the terminal itself.
         share: Option<TerminalNo>,
     },
-    /// Have the receipts so far committed, then call `handle_recorded`.
+    /// Wait until all earlier receipts are committed, then call `handle_recorded`.
     AwaitReceipts(RequestNo),
-    /// Ask the leader for what the terminal is owed, then call `handle_owed`.
+    /// Request a page of the pushes that the terminal is owed, then call `handle_owed`.
     Pull {
-        /// The last pushes queued here.
+        /// The last push of each priority that the session has queued.
         after: After,
-        /// At most so many.
+        /// The maximum number of pushes in the page.
         max: u16,
     },
-    /// Write what was sent, close the connection, and end the binding if there is one. The last action.
+    /// Write the remaining output, close the connection, and end the binding if there is one. This is the last action.
     Close(Close),
 }
 
-/// What CONNECT said about who it is.
+/// The identity that a CONNECT claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
-    /// As sent; `None` if it was empty: then a credential's terminal is used, or for anonymous clients `assigned_id`.
+    /// The client id, or `None` if it was empty. The credential's terminal or, without one, `assigned_id` is then used.
     pub client_id: Option<TerminalId>,
-    /// Free to give to a client without an id.
+    /// A random id for a client that has none.
     pub assigned_id: TerminalId,
     /// The app's name, if given.
     pub user_name: Option<String>,
@@ -209,29 +208,29 @@ pub struct Credentials {
     pub password: Option<Bytes>,
 }
 
-/// Who a terminal is and what it may do: the answer to [`Action::Authenticate`].
+/// A terminal's identity and permissions: the result of [`Action::Authenticate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// Its app.
+    /// The terminal's app.
     pub app: AppId,
-    /// Its id.
+    /// The terminal's id.
     pub terminal: TerminalId,
-    /// From the credential.
+    /// The terminal's number, if authentication has established it.
     pub no: Option<TerminalNo>,
-    /// Seconds since the epoch; 0 if anonymous.
+    /// When the credential was issued, in seconds since the Unix epoch; 0 if the client is anonymous.
     pub credential_issued_at: u64,
-    /// The mark of the key that signed its credential; absent if it showed none.
+    /// The mark of the key that signed the credential; `None` if the client presented none.
     pub signed_by: Option<std::num::NonZeroU32>,
     /// When the connection must end.
     pub expires_at_ms: Option<EdgeMs>,
-    /// What it may publish and subscribe to.
+    /// The topics that the terminal may publish and subscribe to.
     pub permissions: Permissions,
-    /// Set if a login step let it in. Its id need not be the client id then.
+    /// Set if a login step admitted the terminal. `terminal` may then differ from the client id.
     pub login: Option<Box<LoggedIn>>,
 }
 
 impl Grant {
-    /// Before anything is known of its dates and rules.
+    /// Creates the grant for a login, without a number, an expiry or rules.
     pub fn of_login(app: AppId, terminal: TerminalId, login: LoggedIn) -> Self {
         Self {
             app,
@@ -245,18 +244,18 @@ impl Grant {
         }
     }
 
-    /// The rules that hold for it, in their order, in an app with these.
+    /// Returns the rules that apply to the terminal, in order: its own, then `of_app`. A superuser has none.
     pub fn rules<'a>(&'a self, of_app: &'a [TopicRule]) -> [&'a [TopicRule]; 2] {
         rules(self.login.as_deref(), of_app)
     }
 
-    /// What else decides whether it may publish, besides the rules of its app. `None`: no rules do.
+    /// Returns the terminal's own rules, which precede its app's, or `None` if rules do not decide what it may publish.
     pub fn own_rules(&self) -> Option<OwnRules> {
         let own_rules = || self.login.as_deref().map(LoggedIn::own_rules).unwrap_or_default();
         self.permissions.publishes_by_rules().then(own_rules)
     }
 
-    /// They hold from now on.
+    /// Replaces the rules in `permissions` with the terminal's own rules and `of_app`.
     pub fn apply_rules(&mut self, of_app: &[TopicRule], attributes: &Attributes) {
         let login = self.login.as_deref();
         let user = login.and_then(|login| login.user.as_deref());
@@ -273,22 +272,22 @@ fn rules<'a>(login: Option<&'a LoggedIn>, of_app: &'a [TopicRule]) -> [&'a [Topi
     }
 }
 
-/// What a login step knew of a terminal.
+/// The result of a successful login step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedIn {
     /// The id of the step.
     pub step: u64,
     /// The user name, if the step has proven it.
     pub user: Option<Box<str>>,
-    /// Client id and user name of CONNECT, with which a renewal is checked.
+    /// The client id and user name from CONNECT, with which a renewal is checked.
     pub said: (Box<str>, Option<Box<str>>),
-    /// [`cluster_proto::login::UserRow::serial`], if it is one of those users.
+    /// The [`cluster_proto::login::UserRow::serial`], if the terminal logged in as a stored user.
     pub serial: Option<u64>,
-    /// That user is named by the client id.
+    /// Whether the stored user is named by the client id instead of the user name.
     pub is_by_client_id: bool,
-    /// No rules hold for it.
+    /// Whether the terminal is exempt from all rules.
     pub is_superuser: bool,
-    /// Its own, which come before the app's.
+    /// The terminal's own rules, which precede the app's.
     pub rules: Box<[TopicRule]>,
 }
 
@@ -309,49 +308,49 @@ impl LoggedIn {
 /// A PUBLISH to the terminal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delivery<M> {
-    /// What.
+    /// The message.
     pub message: M,
-    /// Effective.
+    /// The effective QoS.
     pub qos: Qos,
-    /// 0 with QoS 0.
+    /// The packet id; 0 with QoS 0.
     pub packet_id: u16,
-    /// May have been sent before.
+    /// The DUP flag: the PUBLISH may have been sent before.
     pub dup: bool,
-    /// Message Expiry Interval, for MQTT 5.
+    /// The Message Expiry Interval, for MQTT 5.
     pub expiry_s: Option<u32>,
-    /// Of matching subscriptions, for MQTT 5.
+    /// The Subscription Identifiers of the matching subscriptions, for MQTT 5.
     pub subscription_ids: Box<[u32]>,
-    /// The RETAIN flag: it was kept, or the subscription asks for the flag as published.
+    /// The RETAIN flag: set for a new subscription's retained message, or preserved by Retain As Published.
     pub retain: bool,
-    /// Topic Alias, for MQTT 5.
+    /// The Topic Alias, for MQTT 5.
     pub alias: Option<Alias>,
-    /// To be told as the user property [`super::size::PUSH_PROPERTY`], for MQTT 5.
+    /// The push id to write as the user property [`super::size::PUSH_PROPERTY`], for MQTT 5.
     pub push: Option<PushId>,
     /// See [`super::size::OwnProperties::masks_metadata`].
     pub masks_metadata: bool,
-    /// The push that it is, told or not; 0 of a message without status.
+    /// The push id, even if `push` is `None`; 0 for a message without status.
     pub id: PushId,
 }
 
 /// A topic alias of a PUBLISH to the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alias {
-    /// From 1 to the terminal's Topic Alias Maximum.
+    /// The alias, from 1 to the terminal's Topic Alias Maximum.
     pub number: u16,
-    /// The terminal knows it: the topic is left out.
+    /// Whether the terminal already knows the alias, so that the topic is omitted.
     pub known: bool,
 }
 
 /// A PUBLISH from the terminal that goes through the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Incoming {
-    /// For the answer.
+    /// The number to pass with the response.
     pub request: RequestNo,
-    /// Checked.
+    /// The validated message.
     pub message: Message,
-    /// From Message Expiry Interval.
+    /// The time to live, from the Message Expiry Interval.
     pub ttl_ms: Option<u64>,
-    /// The packet id of a QoS 2 PUBLISH, in a session that outlives its connection.
+    /// The packet id of a QoS 2 PUBLISH in a persistent session.
     pub exchange: Option<u16>,
     /// The packet id of an earlier QoS 2 message without which this one must not be accepted.
     pub previous: Option<u16>,
@@ -364,41 +363,41 @@ pub struct Incoming {
 pub struct Kept<M> {
     /// See [`PushId::retained`].
     pub id: PushId,
-    /// What is kept.
+    /// The retained message.
     pub message: M,
-    /// `None`: never.
+    /// The expiry time, or `None` if the message never expires.
     pub expires_at_ms: Option<EdgeMs>,
 }
 
-/// A push for a live terminal, or one of those it is owed.
+/// A push to queue, either dispatched to a live terminal or pulled.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queued<M> {
-    /// What it is. A retained message has one too, which may expire [`EdgeMs::NEVER`].
+    /// The id, priority and expiry. A retained message has a head too, whose expiry may be [`EdgeMs::NEVER`].
     pub head: PushHead<EdgeMs>,
-    /// `None`: not here yet, `handle_payload` follows. What is queued behind it waits, so that order holds.
+    /// The message, or `None` until `handle_payload` supplies it. Later pushes wait meanwhile, to keep their order.
     pub message: Option<M>,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: bool,
-    /// May have been sent before.
+    /// Whether the push may have been sent before.
     pub dup: bool,
-    /// The terminal gets it as a member of a share.
+    /// Set if the terminal receives the push as a member of a share.
     pub shared: Option<Shared>,
 }
 
 impl<M> Queued<M> {
-    /// For the terminal itself, not sent before, and with the push's own QoS.
+    /// Creates an unmarked first delivery for the terminal itself.
     #[inline]
     pub fn new(head: PushHead<EdgeMs>, message: Option<M>) -> Self {
         Self { head, message, marked: false, dup: false, shared: None }
     }
 }
 
-/// For which share a terminal gets a push.
+/// The share through which a terminal receives a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shared {
     /// The number of the share.
     pub share: TerminalNo,
-    /// Granted to this member.
+    /// The QoS granted to this member.
     pub granted: Qos,
     /// Set if the leader has numbered this assignment.
     pub assignment: Option<Assignment>,
@@ -421,13 +420,13 @@ impl Shared {
 pub struct Close {
     /// Why the connection ends.
     pub cause: CloseCause,
-    /// Whether `handle_bound` had been called: the leader must be told. (An answer to Bind that comes later is the
-    /// caller's to undo.)
+    /// Whether the session had accepted a binding, which the leader must be told to end. If the response to `Bind`
+    /// arrives after the close, the caller must undo that binding.
     pub bound: bool,
-    /// Seconds the session outlives the connection.
+    /// The Session Expiry Interval, in seconds.
     pub session_expiry_s: u32,
-    /// Of the will, if there is one.
+    /// Whether the will, if there is one, is published or discarded.
     pub will: WillFate,
-    /// Written with QoS 1 and not acknowledged, if the connection had a session that outlives it.
+    /// The unacknowledged QoS 1 deliveries of a persistent session; `None` for other sessions.
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }

@@ -2,22 +2,22 @@
 
 use super::{action::Alias, reason::Reason};
 
-/// Most aliases we give, whatever the terminal allows: bounds what a connection remembers and the search in it.
+/// The most outbound aliases, whatever the terminal allows. This bounds a connection's memory and its linear search.
 pub(super) const GIVEN_MAX: u16 = 16;
-/// A topic up to this length is not longer than its alias.
+/// A topic up to this length gets no alias, because the property would be at least as long.
 const TOPIC_LEN_SHORT: usize = 3;
 
-/// Both directions; made when one is first used.
+/// The aliases of both directions, allocated on first use.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Aliases {
-    /// By number, from 1: what the terminal gave.
+    /// The topics of the terminal's aliases, indexed by alias minus 1.
     taken: Vec<Option<Box<str>>>,
-    /// By number, from 1: the first topics that were sent.
+    /// The topics of the edge's aliases, indexed by alias minus 1. They are never reassigned.
     given: Vec<Box<str>>,
 }
 
 impl Aliases {
-    /// The topic of a PUBLISH with an alias; a topic beside it becomes what the alias stands for.
+    /// Returns the topic of an inbound PUBLISH with an alias. A non-empty `topic` sets the alias.
     pub(super) fn take(&mut self, alias: u16, topic: String, maximum: u16) -> Result<String, Reason> {
         if alias == 0 || alias > maximum {
             // [MQTT-3.3.2-8], [MQTT-3.3.2-9].
@@ -35,7 +35,7 @@ impl Aliases {
         Ok(topic)
     }
 
-    /// The alias `topic` has or would get; at most `maximum` are given.
+    /// Returns the alias that `topic` has or would get, up to `maximum`.
     fn find(&self, topic: &str, maximum: u16) -> Option<Alias> {
         if let Some(place) = self.given.iter().position(|given| **given == *topic) {
             return Some(Alias { number: place as u16 + 1, known: true });
@@ -45,7 +45,7 @@ impl Aliases {
     }
 }
 
-/// The alias a PUBLISH of `topic` would carry. Nothing is remembered before [`give`]: it may not be sent.
+/// Returns the alias that a PUBLISH on `topic` would carry. It is stored only by [`give`], once the PUBLISH is sent.
 #[inline]
 pub(super) fn find(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Option<Alias> {
     if maximum == 0 { None } else { find_among(aliases, topic, maximum) }
@@ -58,7 +58,7 @@ fn find_among(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Option<Al
     }
 }
 
-/// `topic` was sent with `alias`.
+/// Records that `topic` was sent with `alias`.
 #[inline]
 pub(super) fn give(aliases: &mut Option<Box<Aliases>>, alias: Option<Alias>, topic: &str) {
     if alias.is_some_and(|alias| !alias.known) {

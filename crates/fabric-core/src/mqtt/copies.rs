@@ -27,7 +27,7 @@ use super::{
 /// The most copies of a message, which bounds the window. With more identifiers, one PUBLISH carries them all.
 const COPIES_MAX: usize = 64;
 
-/// What the subscriptions with one identifier, or those without any, ask for.
+/// The options of one copy, merged from the subscriptions with one identifier, or from those without any.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) identifier: Option<u32>,
@@ -35,8 +35,8 @@ pub(super) struct Wanted {
     pub(super) retain: bool,
 }
 
-/// Returns the copies of a queued message in the order of writing, or none if the message is not split. That takes
-/// at `least` so many matching subscriptions.
+/// Returns the copies of a queued message in the order of writing, or none if the message is not split. Splitting
+/// requires `least` or more matching subscriptions.
 pub(super) fn wanted<M: MessageHandle>(
     subscriptions: &Subscriptions,
     no: Option<TerminalNo>,

@@ -41,28 +41,28 @@ use cluster_proto::{
 
 use super::{action::Queued, held::Matching, in_flight::Window, lazy_deque::LazyDeque};
 
-/// How the terminal gets to know of pushes.
+/// How the session learns of pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feed {
-    /// It has no number yet, or there is no leader and it may lack pushes.
+    /// The terminal has no number yet, or there is no leader and the terminal may lack pushes.
     Off,
-    /// It is owed more than it has queued; a pull follows when there is room.
+    /// The terminal is owed more than is queued. A pull follows when the queue has room.
     Behind,
-    /// A pull is under way.
+    /// A pull is in progress.
     Pulling,
-    /// Every push comes as it is dispatched.
+    /// Pushes are queued as they are dispatched.
     Live,
-    /// It was live when the link was lost. Resume tells the leader, who sends what did not come.
+    /// The terminal was live when the link was lost. After the edge's resume, the leader sends what is missing.
     Paused,
 }
 
-/// Something to be written, in its place in the order.
+/// An entry of the delivery queue.
 #[derive(Clone, Debug)]
 pub(super) struct Waiting<M> {
     pub(super) queued: Queued<M>,
-    /// Effective; known once the message is.
+    /// The effective QoS, which is known once the message has arrived.
     pub(super) qos: Qos,
-    /// In the window already: to be recorded first, or of an earlier connection.
+    /// Set if the delivery is already in the window, for example because it is resumed or must be recorded first.
     pub(super) packet_id: Option<u16>,
     pub(super) origin: Origin,
     pub(super) metadata: Metadata,
@@ -71,48 +71,48 @@ pub(super) struct Waiting<M> {
 /// Whether a queued push waits for its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Metadata {
-    /// The message has it, or needs none.
+    /// The message has its metadata, or needs none.
     Ready,
-    /// It is requested once the message is here.
+    /// The metadata is requested once the message has arrived.
     Missing,
     Requested,
 }
 
-/// Where something to be written comes from.
+/// The source of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// A push of the feed, or for a share.
+    /// A dispatched or pulled push, for the terminal or for a share.
     Push,
-    /// Begun by an earlier connection.
+    /// A delivery that an earlier connection began.
     Resumed,
     /// A retained message, with the identifier of its subscription.
     Retained(Option<u32>),
     /// A retained message that stays behind a live value of its topic, and for which the next page does not wait. It has
     /// the identifier of its subscription, or 0.
     Trailing(u32),
-    /// A message without status that must not overtake what is in front of it.
+    /// A message without status that must not overtake the entries before it.
     Shown {
-        /// The terminal has published it.
+        /// Whether the terminal published the message itself.
         own: bool,
         matching: Matching,
-        /// Its size, as [`blocks_of`] counts it.
+        /// The message's size, as [`blocks_of`] counts it.
         blocks: u16,
     },
 }
 
 impl<M> Waiting<M> {
-    /// Whether its message is here.
+    /// Returns whether the message has arrived.
     pub(super) fn is_here(&self) -> bool {
         self.queued.message.is_some()
     }
 
-    /// Whether it is a message without status that waits for the answer to a SUBSCRIBE. Then its id counts as its position
-    /// does; that of the others counts 0.
+    /// Returns whether this is a message without status that waits for the response to a SUBSCRIBE. The counter of its
+    /// id is then that of its position; for other messages without status it is 0.
     pub(super) fn is_early(&self) -> bool {
         matches!(self.origin, Origin::Shown { .. }) && self.queued.head.id().counter() != 0
     }
 
-    /// It waits for no SUBSCRIBE any more.
+    /// Marks the message as not waiting for any SUBSCRIBE.
     pub(super) fn end_early(&mut self) {
         self.queued.head = PushHead::new(PushId::retained(0), self.queued.head.expires_at_ms());
     }
@@ -121,7 +121,7 @@ impl<M> Waiting<M> {
         self.queued.shared.map(|shared| shared.share)
     }
 
-    /// Nothing overtakes it any more: it is in the window, or of an earlier connection.
+    /// Returns whether the delivery is in the window or resumed, so that nothing may overtake it.
     fn is_begun(&self) -> bool {
         self.packet_id.is_some() || self.origin == Origin::Resumed
     }
@@ -130,8 +130,8 @@ impl<M> Waiting<M> {
         self.queued.head.id() == push && self.share() == share
     }
 
-    /// Whether it may no longer be written. A QoS 2 exchange that an earlier connection began was handed out in time, and
-    /// goes on as it was ([MQTT-4.3.3-7]); what QoS 1 sends again is a hand-out like the first (I3).
+    /// Returns whether the delivery has expired and must not be written. A resumed QoS 2 exchange began in time, so it
+    /// continues ([MQTT-4.3.3-7]). A QoS 1 retransmission expires like a first delivery (I3).
     pub(super) fn is_expired(&self, now_ms: EdgeMs) -> bool {
         let expires_at_ms = self.queued.head.expires_at_ms();
         expires_at_ms <= now_ms
@@ -143,63 +143,63 @@ impl<M> Waiting<M> {
     }
 }
 
-/// Few sessions have any, so an idle one holds only a pointer.
+/// Entries that wait for a push to be pulled. Few sessions have any, so an idle one holds only a pointer.
 type Following<M> = VecDeque<(PushId, Waiting<M>)>;
 
-/// Queue, window and feed of one connection.
+/// The delivery queue, in-flight window and feed of one connection.
 #[derive(Clone, Debug)]
 pub(super) struct Deliveries<M> {
     pub(super) feed: Feed,
-    /// The last pushes queued here.
+    /// The last push of each priority that was queued.
     pub(super) after: After,
-    /// No urgent push is missing: the next is taken as it is dispatched, whatever `feed` says of ordinary ones.
+    /// Whether no urgent push is missing. Urgent pushes are then queued as they are dispatched, regardless of `feed`.
     urgent_live: bool,
     pub(super) queue: LazyDeque<Waiting<M>>,
     pub(super) window: Window,
-    /// Pushes this connection began with, beyond `after`: a page may bring one again that was acknowledged here, as long
-    /// as the receipt is not committed. Bounded by the window of the connection before. After [`Self::rewind`], the
-    /// pushes that were in the queue or the window then.
+    /// The resumed pushes beyond `after`. A page may repeat one that was acknowledged here until its receipt is
+    /// committed. Bounded by the previous connection's window. After [`Self::rewind`], the pushes that were in the
+    /// queue or the window at that time.
     resumed: LazyDeque<PushId>,
-    /// Of the queue: pushes whose large messages are to be fetched again, each with its message less payload and
-    /// properties, by which retained messages find their place.
+    /// The queued pushes whose large messages must be fetched again. Each keeps its message without payload and
+    /// properties, so that retained messages can be ordered against it.
     postponed: LazyDeque<(PushId, Message)>,
-    /// Of the queue: pushes that [`QUEUED_PER_TERMINAL_MAX`] bounds.
+    /// The number of the terminal's own queued pushes, bounded by [`QUEUED_PER_TERMINAL_MAX`].
     pushes: u16,
-    /// Of the queue: pushes for shares, which [`SHARED_WINDOW_MAX`] bounds.
+    /// The number of queued pushes for shares, bounded by [`SHARED_WINDOW_MAX`].
     shared: u16,
-    /// Of the queue: retained messages, bounded by the page they came in.
+    /// The number of queued retained messages, bounded by the size of a page.
     retained: u16,
-    /// Messages without status that follow a push which is still to be pulled; by that push.
+    /// The messages without status that follow a push which is yet to be pulled, sorted by that push.
     following: Option<Box<Following<M>>>,
-    /// Bytes of [`Origin::Shown`], in the queue and following.
+    /// The bytes of [`Origin::Shown`] messages in `queue` and `following`.
     shown_len: u32,
-    /// None of those follows an earlier push than this.
+    /// A lower bound on the pushes that the `Shown` messages follow.
     shown_after: PushId,
-    /// One of those has no position, so the next of its publisher would not ask [`Self::holds_back`].
+    /// Whether a `Shown` message has no position. Its publisher's next message would skip [`Self::holds_back`].
     has_unordered_shown: bool,
-    /// A QoS 2 delivery may wait for its packet id.
+    /// Whether a queued QoS 2 delivery may still need a packet id.
     pub(super) unbegun: bool,
 }
 
 /// A QoS 2 delivery that was begun in time may be written this long after its expiry. Otherwise a terminal whose backlog is
 /// as old as its time to live would get nothing, because each push would expire while its beginning is committed.
 const BEGUN_WITHIN_MS: u64 = 500;
-/// Below this much queue the next page is asked for, so that it arrives before the queue is empty.
+/// The queue length at which the next page is requested, so that it arrives before the queue is empty.
 const PULL_BELOW: usize = QUEUED_PER_TERMINAL_MAX / 2;
-/// Most pushes queued, urgent ones included.
+/// The most queued pushes, including urgent ones.
 const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
-/// Below this the next page is asked for while urgent pushes are missing: they do not wait for ordinary ones.
+/// Replaces `PULL_BELOW` while urgent pushes may be missing, so that they do not wait for ordinary ones.
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
-/// Bytes of messages without status that may wait behind pushes; one may go beyond.
+/// The most bytes of messages without status that wait behind pushes; one message may exceed this.
 const SHOWN_LEN_MAX: u32 = 1024 * 1024;
-/// Further bytes for those that are retained: each may be the last value of its topic.
+/// Additional bytes for such messages with the RETAIN flag, because each may be the last value of its topic.
 const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
-/// In such units a size fits 16 bits, which keeps a place in the queue small.
+/// The unit in which a message's size fits 16 bits, which keeps queue entries small.
 const BLOCK_LEN: usize = 32;
 const _: () = assert!(SHOWN_LEN_MAX as usize / BLOCK_LEN <= u16::MAX as usize);
 
-/// Returns what a message without status of this size counts. A large one fills the room of ordinary messages, and leaves
-/// that of retained ones.
+/// Returns the blocks that a message without status of this size counts. The cap lets a large message fill the room for
+/// ordinary messages, but not the additional room for retained ones.
 pub(super) fn blocks_of(size: usize) -> u16 {
     size.min(SHOWN_LEN_MAX as usize).div_ceil(BLOCK_LEN) as u16
 }
@@ -225,8 +225,8 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Takes a dispatched push, unless the terminal is not live. Whoever is live has seen everything up to `after`,
-    /// so an older push is a repetition.
+    /// Queues a dispatched push if the terminal is live for its priority. A live terminal has seen every push up to
+    /// `after`, so an older push is a duplicate.
     pub(super) fn push_live(&mut self, waiting: Waiting<M>) {
         let head = waiting.queued.head;
         if !self.is_live_for(head) || self.has_passed(head) {
@@ -265,7 +265,7 @@ impl<M> Deliveries<M> {
         is_next
     }
 
-    /// A push did not fit: it is pulled later, and until then nothing newer of its priority is taken.
+    /// Handles a push that did not fit. It is pulled later, and until then no newer push of its priority is queued.
     fn miss(&mut self, head: PushHead<EdgeMs>) {
         self.urgent_live &= !head.is_urgent();
         if self.feed == Feed::Live {
@@ -273,7 +273,7 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// The link to the leader is lost: live delivery stops.
+    /// Stops live delivery, because the link to the leader is lost.
     pub(super) fn link_lost(&mut self) {
         self.feed = if matches!(self.feed, Feed::Live | Feed::Paused) { Feed::Paused } else { Feed::Off };
         self.urgent_live = false;
@@ -285,7 +285,7 @@ impl<M> Deliveries<M> {
         self.urgent_live = false;
     }
 
-    /// There is a leader again, and Resume has told it who is paused.
+    /// Restarts delivery after the edge's resume has told the leader which terminals are paused.
     pub(super) fn link_ready(&mut self) {
         if self.feed == Feed::Paused {
             self.feed = Feed::Live;
@@ -295,7 +295,7 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// The terminal is owed something, and has to pull.
+    /// Marks the terminal as owed pushes, which it has to pull.
     pub(super) fn fall_behind(&mut self) {
         self.feed = Feed::Behind;
         self.urgent_live = false;
@@ -326,12 +326,12 @@ impl<M> Deliveries<M> {
         usize::from(self.pushes) < if head.is_urgent() { PUSHES_MAX } else { QUEUED_PER_TERMINAL_MAX }
     }
 
-    /// Whether `push` was handed out on this connection beside the order of `after`.
+    /// Returns whether this connection already has `push`, although `after` may not cover it.
     fn has_begun(&self, push: PushId) -> bool {
         self.resumed.contains(&push) || self.window.has_resumed(push)
     }
 
-    /// Everything of its priority up to this push is queued here, or was.
+    /// Advances `after`: every push of this priority up to `head` has been queued.
     #[inline]
     fn pass(&mut self, head: PushHead<EdgeMs>) {
         if head.is_urgent() {
@@ -340,13 +340,13 @@ impl<M> Deliveries<M> {
             self.after.ordinary = head.id();
         }
         if !self.resumed.is_empty() {
-            // Of which priority they are is not known.
+            // The priority of a resumed push is unknown, so both positions must have passed it.
             let passed = self.after.ordinary.min(self.after.urgent);
             self.resumed.to_mut().retain(|resumed| *resumed > passed);
         }
     }
 
-    /// The connection goes on with a delivery of the one before it.
+    /// Queues a delivery that the previous connection began.
     pub(super) fn resume(&mut self, waiting: Waiting<M>) {
         if waiting.share().is_none() && !waiting.queued.head.id().is_retained() {
             self.resumed.to_mut().push_back(waiting.queued.head.id());
@@ -354,8 +354,8 @@ impl<M> Deliveries<M> {
         self.enqueue(waiting);
     }
 
-    /// Takes a push for a share this terminal is a member of, in its turn behind what is queued. `false`: not live, or
-    /// full, and another member has to get it.
+    /// Queues a push for a share of which the terminal is a member. Returns `false` if another member has to get the
+    /// push, for example because the terminal is not live or its queue is full.
     pub(super) fn push_shared(&mut self, waiting: Waiting<M>) -> bool {
         let push = waiting.queued.head.id();
         let share = waiting.share();
@@ -374,9 +374,9 @@ impl<M> Deliveries<M> {
         true
     }
 
-    /// Takes a page that was pulled. A pull may be answered twice (asked before and after a link was lost), and after
-    /// Resume the leader may have a live terminal pull: it goes by its last answer, so a later page that is not the last
-    /// ends what an earlier one began.
+    /// Queues a pulled page; `live` marks the last one. A pull may get two responses (if it was sent before and after a
+    /// link was lost), and after a resume the leader may make a live terminal pull. The leader goes by its latest
+    /// response, so a page that is not the last makes a live terminal fall behind again.
     pub(super) fn page(&mut self, pushes: impl IntoIterator<Item = Waiting<M>>, live: bool) {
         if self.feed == Feed::Live && !live {
             self.feed = Feed::Pulling;
@@ -389,7 +389,7 @@ impl<M> Deliveries<M> {
         self.urgent_live |= live;
         for waiting in pushes {
             let head = waiting.queued.head;
-            // A page brings urgent ones first: before an ordinary one there were all of them.
+            // Pages list urgent pushes first, so an ordinary push shows that no urgent one is missing.
             self.urgent_live |= !head.is_urgent();
             if self.has_passed(head) {
                 continue;
@@ -399,7 +399,7 @@ impl<M> Deliveries<M> {
                 continue;
             }
             if !self.has_room(head) {
-                // More than fits: the rest is pulled again.
+                // The rest of the page is pulled again.
                 return self.miss(head);
             }
             self.pass(head);
@@ -408,7 +408,7 @@ impl<M> Deliveries<M> {
         self.release(if live { PushId(u64::MAX) } else { self.after.ordinary });
     }
 
-    /// Whether a message without status that follows the push `after` would overtake something if it were written now.
+    /// Returns whether a message without status that follows the push `after` would overtake something if written now.
     pub(super) fn holds_back(&self, after: PushId, can_be_owed: bool) -> bool {
         let is_ahead = |waiting: &Waiting<M>| {
             let id = waiting.queued.head.id();
@@ -420,7 +420,7 @@ impl<M> Deliveries<M> {
             || self.queue.iter().any(is_ahead)
     }
 
-    /// Whether a push up to this one may still have to be pulled.
+    /// Returns whether a push up to `push` may still have to be pulled.
     fn may_lack(&self, push: PushId) -> bool {
         !matches!(self.feed, Feed::Live | Feed::Paused) && self.after.ordinary < push
     }
@@ -462,7 +462,7 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Queues something behind all pushes up to `after`, and before later ones that are not queued yet.
+    /// Queues an entry behind all pushes up to `after`, and before later ones that are not queued yet.
     pub(super) fn put_after(&mut self, after: PushId, can_be_owed: bool, waiting: Waiting<M>) {
         self.note(&waiting);
         if can_be_owed && self.may_lack(after) {
@@ -508,7 +508,7 @@ impl<M> Deliveries<M> {
         following.insert(following.partition_point(|(id, _)| *id <= after), (after, waiting));
     }
 
-    /// Everything up to `push` is queued, or was not owed.
+    /// Queues the entries that waited for `push` or an earlier one. Every owed push up to `push` must have been queued.
     fn release(&mut self, push: PushId) {
         let Some(following) = &mut self.following else { return };
         let due = following.partition_point(|(after, _)| *after <= push);
@@ -520,7 +520,7 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// How many messages without status wait, retained ones aside.
+    /// Returns the number of waiting `Origin::Shown` messages.
     pub(super) fn shown(&self) -> usize {
         let following = self.following.iter().flat_map(|all| all.iter().map(|(_, waiting)| waiting));
         self.queue
@@ -530,20 +530,20 @@ impl<M> Deliveries<M> {
             .count()
     }
 
-    /// Puts a push into its place in the queue.
+    /// Inserts a push into the queue according to its priority.
     fn put(&mut self, waiting: Waiting<M>) {
         if !waiting.queued.head.is_urgent() {
             self.release(PushId(waiting.queued.head.id().0.saturating_sub(1)));
             return self.enqueue(waiting);
         }
-        // What is begun holds places of the window: before it, an urgent one could wait for a place for ever.
+        // Begun deliveries hold slots in the window. Ahead of them, an urgent push could wait for a slot forever.
         let keeps_its_place = |queued: &Waiting<M>| queued.queued.head.is_urgent() || queued.is_begun();
         let at = self.queue.iter().rposition(keeps_its_place).map_or(0, |last| last + 1);
         self.note(&waiting);
         self.queue.to_mut().insert(at, waiting);
     }
 
-    /// Puts something at the end of the queue, whatever its bound.
+    /// Appends an entry to the queue without checking its bound.
     pub(super) fn enqueue(&mut self, waiting: Waiting<M>) {
         self.note(&waiting);
         self.queue.to_mut().push_back(waiting);
@@ -577,7 +577,7 @@ impl<M> Deliveries<M> {
         *counter = counter.saturating_add_signed(by);
     }
 
-    /// How many pushes to ask for now, if any.
+    /// Starts a pull if one is due, and returns how many pushes to request.
     pub(super) fn next_pull(&mut self) -> Option<u16> {
         let (below, most) = match self.urgent_live {
             true => (PULL_BELOW, QUEUED_PER_TERMINAL_MAX),
@@ -591,12 +591,12 @@ impl<M> Deliveries<M> {
         Some(room.min(OWED_PER_PULL_MAX) as u16)
     }
 
-    /// Whether all retained messages that came are written.
+    /// Returns whether no `Origin::Retained` message is waiting.
     pub(super) fn has_no_retained(&self) -> bool {
         self.retained == 0
     }
 
-    /// Takes a push out of the queue.
+    /// Removes a push from the queue.
     pub(super) fn unqueue(&mut self, push: PushId, share: Option<TerminalNo>) -> Option<Waiting<M>> {
         let at = self.queue.iter().position(|waiting| waiting.is(push, share))?;
         let waiting = self.queue.remove(at)?;
@@ -604,12 +604,12 @@ impl<M> Deliveries<M> {
         Some(waiting)
     }
 
-    /// The next that waits for the message of `push`.
+    /// Returns the first entry that waits for the message of `push`.
     pub(super) fn waiting_for(&mut self, push: PushId) -> Option<&mut Waiting<M>> {
         self.queue.iter_mut().find(|waiting| waiting.queued.head.id() == push && !waiting.is_here())
     }
 
-    /// The large message of `push` has arrived. Returns whether it is too early, and must not be kept.
+    /// Postpones `push`, whose large message has arrived, unless it is next. Returns whether to discard the message.
     #[cold]
     pub(super) fn postpone(&mut self, push: PushId, message: &Message) -> bool {
         if self.queue.front().is_none_or(|next| next.queued.head.id() == push) {

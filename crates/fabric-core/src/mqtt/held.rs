@@ -8,21 +8,21 @@ use cluster_proto::{
 use super::action::{Action, Shared};
 use crate::subscriptions::{Filter, FilterTree, filter};
 
-/// So many subscriptions are searched one by one; a session with more has an index.
+/// The most subscriptions that are searched linearly. A session with more has an index.
 pub(super) const SEARCHED_MAX: usize = 32;
 
 /// A subscription that is in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Held {
-    /// As subscribed: of a shared subscription with `$share/NAME/`.
+    /// The filter as subscribed, including the `$share/NAME/` of a shared subscription.
     pub(super) filter: Box<str>,
-    /// Where the plain filter begins in it.
+    /// The offset of the plain filter in `filter`.
     plain_at: u16,
     pub(super) qos: Qos,
     pub(super) options: SubscriptionOptions,
-    /// QoS 0 of a session that ends with its connection: this edge alone keeps it, it costs no log write.
+    /// Whether only this edge keeps the subscription (QoS 0 in a non-persistent session), which saves a log write.
     pub(super) best_effort: bool,
-    /// The number of its share, once a delivery has told it.
+    /// The number of the subscription's share, once a delivery has revealed it.
     share: Option<TerminalNo>,
 }
 
@@ -36,7 +36,7 @@ impl Held {
         Self { filter, plain_at: plain_at as u16, qos, options, best_effort, share: None }
     }
 
-    /// The same, kept by the leader too.
+    /// Returns this subscription as a replicated one.
     pub(super) fn replicated(self) -> Self {
         Self { best_effort: false, ..self }
     }
@@ -45,7 +45,7 @@ impl Held {
         self.plain_at > 0
     }
 
-    /// The filter that topics are held against.
+    /// Returns the filter without any `$share/NAME/` prefix.
     pub(super) fn plain(&self) -> &str {
         &self.filter[usize::from(self.plain_at)..]
     }
@@ -64,23 +64,23 @@ impl Held {
     }
 }
 
-/// Which subscriptions a message without status is shown to.
+/// The subscriptions that receive a message without status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Matching {
-    /// All: a QoS 0 message.
+    /// All plain subscriptions, for a QoS 0 message.
     Any,
-    /// Those that this edge alone keeps: a topic push beside its audience.
+    /// Best-effort subscriptions, for a topic push whose audience does not include the terminal.
     BestEffort,
-    /// Shared ones: a QoS 0 message of which this terminal was chosen as the member that gets it.
+    /// Shared subscriptions, for a QoS 0 message for which this terminal is the chosen member.
     Shared,
-    /// Those that are being committed, if none that is in effect matches: a QoS 0 message that may follow the commit.
+    /// Subscriptions being committed, unless one in effect matches, for a QoS 0 message that may follow the commit.
     Pending,
 }
 
-/// What its subscriptions make of a message.
+/// The parts of a PUBLISH that depend on the matching subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct View {
-    /// Subscription Identifiers of all that match ([MQTT-3.3.4-3]); to MQTT 5 only.
+    /// The Subscription Identifiers of all matching subscriptions ([MQTT-3.3.4-3]), for MQTT 5 only.
     pub(super) identifiers: Box<[u32]>,
     /// The RETAIN flag ([MQTT-3.3.1-12], [MQTT-3.3.1-13]).
     pub(super) retain: bool,
@@ -90,20 +90,20 @@ pub(super) struct View {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriptions {
     held: Vec<Held>,
-    /// Some subscription makes a difference beyond whether it matches: then deliveries look at each of them.
+    /// Whether deliveries must examine each subscription: some have options, or best-effort and replicated ones mix.
     look_at_each: bool,
     index: Option<Box<Index>>,
 }
 
-/// What spares a session with many subscriptions to look at all of them.
+/// The index that spares a session with many subscriptions a linear search.
 #[derive(Clone, Debug, Default)]
 struct Index {
-    /// By the filter as subscribed: no topic matches one of a shared subscription.
+    /// The positions in `held`, by filter as subscribed. So no topic finds a shared subscription here.
     places: FilterTree<usize>,
     kinds: Kinds,
 }
 
-/// How many subscriptions there are of the kinds that make a difference.
+/// The counts of subscriptions that determine `look_at_each`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Kinds {
     best_effort: i32,
@@ -175,7 +175,7 @@ impl Subscriptions {
         Some(held)
     }
 
-    /// [MQTT-3.8.4-3]: replaces a subscription with the same filter; says whether there was one.
+    /// Adds a subscription, replacing one with the same filter ([MQTT-3.8.4-3]). Returns whether there was one.
     pub(super) fn hold<M>(&mut self, held: Held, out: &mut Vec<Action<M>>) -> bool {
         let filter = held.filter.clone();
         let best_effort = held.best_effort;
@@ -184,9 +184,9 @@ impl Subscriptions {
         self.add(Held { share: old.as_ref().and_then(|old| old.share), ..held });
         let replaced = old.map(|old| old.best_effort);
         self.look();
-        // Pushes for a shared subscription name the member: the index has nothing to find.
+        // A push for a share names its member, so the caller's index needs no shared subscriptions.
         if !shared && replaced != Some(best_effort) {
-            // In this order, so that there is a subscription at any time ([MQTT-3.8.4-3]).
+            // Adding before removing leaves no moment without a subscription ([MQTT-3.8.4-3]).
             out.push(Action::Subscribed { filter: filter.clone(), best_effort });
             if let Some(best_effort) = replaced {
                 out.push(Action::Unsubscribed { filter, best_effort });
@@ -214,8 +214,8 @@ impl Subscriptions {
         self.look_at_each = (kinds.best_effort > 0 && kinds.replicated > 0) || kinds.special > 0;
     }
 
-    /// The QoS a push is delivered with: at most its own and what was granted ([MQTT-3.8.4-8]), the highest of the
-    /// subscriptions that match ([MQTT-3.3.4-2]). `marked`: see [`super::Queued::marked`].
+    /// Returns the QoS of a delivery: the lower of the push's own ([MQTT-3.8.4-8]) and the highest granted to a
+    /// matching subscription ([MQTT-3.3.4-2]). For `marked`, see [`super::Queued::marked`].
     #[inline]
     pub(super) fn effective_qos(
         &self,
@@ -234,11 +234,11 @@ impl Subscriptions {
             return message.qos;
         }
         let matching = self.plain_matching(message, is_own(message, no));
-        // None matches any more: it was granted 1 or 2 when the push was accepted.
+        // Even if no subscription matches now, one had QoS 1 or 2 when the push was accepted.
         matching.map(|held| held.qos).max().unwrap_or_default().max(Qos::AtLeastOnce)
     }
 
-    /// What its subscriptions make of a push; an identity push comes from none.
+    /// Returns the view of a push. An identity push comes from no subscription, so it gets the default.
     #[inline(always)]
     pub(super) fn view_of_push(
         &mut self,
@@ -261,7 +261,7 @@ impl Subscriptions {
         .unwrap_or_default()
     }
 
-    /// What those subscriptions make of a message without status that are to be shown it; `None` if none wants it.
+    /// Returns the view of a message without status, or `None` if no subscription selected by `matching` wants it.
     #[inline]
     pub(super) fn view_of_shown(
         &self,
@@ -270,7 +270,7 @@ impl Subscriptions {
         own: bool,
         matching: Matching,
     ) -> Option<View> {
-        // A fan-out asks once per subscriber and message: the usual case must stay in registers.
+        // A fan-out calls this once per subscriber and message, so the usual case must stay in registers.
         let is_plain = !self.look_at_each && matches!(matching, Matching::Any | Matching::BestEffort);
         Some(match is_plain {
             true => View::default(),
@@ -290,7 +290,7 @@ impl Subscriptions {
                 wanted.peek()?;
                 Some(view(message, wanted))
             }
-            // It comes with its status where a replicated subscription matches too.
+            // If a replicated subscription matches too, the push arrives with status instead.
             Matching::BestEffort if self.wants_with_status(message, own) => None,
             Matching::BestEffort => {
                 let mut wanted = self.plain_matching(message, own).peekable();
@@ -300,17 +300,17 @@ impl Subscriptions {
         }
     }
 
-    /// Whether a subscription that is not shared wants a message.
+    /// Returns whether a subscription that is not shared wants the message.
     pub(super) fn wants(&self, message: &Message, own: bool) -> bool {
         self.plain_matching(message, own).next().is_some()
     }
 
-    /// Whether one of those is replicated, which puts the terminal into the audience of a push.
+    /// Like `wants` for replicated subscriptions, which put the terminal into a push's audience.
     pub(super) fn wants_with_status(&self, message: &Message, own: bool) -> bool {
         self.plain_matching(message, own).any(|held| !held.best_effort)
     }
 
-    /// [MQTT-3.8.3-3]: No Local leaves out what this terminal published itself.
+    /// Returns the matching subscriptions that are not shared. If `own`, omits those with No Local ([MQTT-3.8.3-3]).
     pub(super) fn plain_matching<'a>(
         &'a self,
         message: &'a Message,
@@ -331,8 +331,8 @@ impl Subscriptions {
             .filter(move |held| !own || !held.options.no_local)
     }
 
-    /// The subscription a push comes from that was given to this member of a share. Deliveries name shares by number,
-    /// which the session learns where only one of its shared subscriptions can be meant.
+    /// Returns the shared subscription through which a share's push arrived. Deliveries name a share only by number,
+    /// and the session learns that number when just one of its shared subscriptions can be meant.
     fn member(&mut self, topic: &str, shared: Shared) -> Option<&Held> {
         let candidates = |held: &Held| held.is_shared() && held.matches(topic);
         let known = self.held.iter().position(|held| held.share == Some(shared.share) && candidates(held));
@@ -340,7 +340,7 @@ impl Subscriptions {
             return self.held.get(place);
         }
         if !self.held.iter().any(|held| candidates(held) && held.share.is_none()) {
-            // Something learned was of a subscription that has been given up meanwhile.
+            // A learned number belongs to a subscription that has since been removed, so learn them all again.
             self.held.iter_mut().for_each(|held| held.share = None);
         }
         let mut places = (0..self.held.len())
@@ -357,7 +357,7 @@ impl Subscriptions {
     }
 }
 
-/// Whether this terminal published it.
+/// Returns whether the terminal `no` published the message.
 pub(super) fn is_own(message: &Message, no: Option<TerminalNo>) -> bool {
     no.is_some() && message.publisher == no
 }

@@ -14,16 +14,16 @@ use cluster_proto::{PushId, Qos, TerminalNo, link::CopyPlace};
 
 use super::{action::RequestNo, lazy_deque::LazyDeque};
 
-/// How far a delivery is.
+/// The stage of a delivery's exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Being recorded; then PUBLISH may be written.
+    /// The beginning is being committed. PUBLISH may be written after that.
     Begin(RequestNo),
     /// PUBLISH may be written when its turn comes.
     Ready,
     /// PUBLISH was written.
     Sent,
-    /// PUBREC came; being recorded, then PUBREL is written.
+    /// PUBREC has arrived and is being committed. PUBREL is written after that.
     Receive(RequestNo),
     /// PUBREL was written.
     PubRelSent,
@@ -33,15 +33,15 @@ pub(super) enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InFlight {
     pub(super) packet_id: u16,
-    /// Or a retained message.
+    /// The id of the push or retained message.
     pub(super) push: PushId,
-    /// The share it is for.
+    /// The share that the push is for.
     pub(super) share: Option<TerminalNo>,
     pub(super) qos: Qos,
     pub(super) phase: Phase,
-    /// An earlier connection wrote it (QoS 2: perhaps).
+    /// Whether an earlier connection wrote the PUBLISH or, with QoS 2, may have written it.
     pub(super) resumed: bool,
-    /// When the leader first asked for it back, in seconds of the edge's clock. The leader wants to know, whatever happens.
+    /// When the leader first withdrew the push, in seconds of the edge's clock. A receipt is then required.
     pub(super) withdrawn_at_s: Option<u32>,
     /// Set if the push is split into [`super::copies`]. A QoS 0 copy has an entry too, until it is written.
     pub(super) copy: Option<PushCopy>,
@@ -52,15 +52,15 @@ pub(super) struct InFlight {
 pub(super) struct PushCopy {
     pub(super) identifier: Option<u32>,
     pub(super) retain: bool,
-    /// The push is known to have no other copy.
+    /// Whether the push is known to have no other copy.
     pub(super) is_only: bool,
-    /// The terminal's answer, while an earlier copy has none.
+    /// Whether the terminal accepted this copy; kept while an earlier copy is unacknowledged.
     pub(super) accepted: Option<bool>,
     /// The same in all copies of the push, once it is split on this connection.
     pub(super) progress: Progress,
 }
 
-/// How far the copies of a push are as a whole.
+/// The state of all copies of a push together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// No copy was written.
@@ -78,28 +78,28 @@ pub(super) enum Progress {
 }
 
 impl InFlight {
-    /// Whether PUBLISH was written over this connection and its exchange is not over ([MQTT-3.3.4-9]).
+    /// Returns whether PUBLISH was written on this connection, so that the exchange counts for [MQTT-3.3.4-9].
     fn is_written(&self) -> bool {
         matches!(self.phase, Phase::Sent | Phase::Receive(_) | Phase::PubRelSent)
     }
 
-    /// Whether the terminal has not answered yet.
+    /// Returns whether the terminal has yet to send PUBACK or PUBREC.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Begin(_) | Phase::Ready | Phase::Sent)
     }
 }
 
-/// Packet ids are unique within it. No more than `window` are given; what a session goes on with, and the copies of a
-/// push, may be more, and are written as far as the window goes.
+/// The deliveries that have a packet id, which is unique among them. New deliveries are limited to `window`. Resumed
+/// deliveries and the copies of a push may exceed that, but are written only as far as `window` allows.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
-    /// In the order the ids were given. Terminals acknowledge in that order ([MQTT-4.6.0-2]), so a search ends at once.
+    /// The deliveries, oldest first. Terminals acknowledge in this order ([MQTT-4.6.0-2]), so searches are short.
     entries: VecDeque<InFlight>,
     window: u16,
     /// The window for a share's push with QoS 1, which is at least as large.
     shared_window: u16,
     last_packet_id: u16,
-    /// So many ids after the last are known to be free.
+    /// The number of ids after `last_packet_id` that are known to be free.
     free_ids: u16,
     /// The requests that record the end of exchanges whose PUBLISH was never written, each with its push. Until their commit
     /// the next connection would resume those exchanges, so no later push is written (I12).
@@ -119,7 +119,7 @@ impl Window {
         }
     }
 
-    /// How many packet ids may still be given.
+    /// Returns how many more packet ids may be assigned.
     pub(super) fn room(&self) -> usize {
         usize::from(self.window).saturating_sub(self.entries.len())
     }
@@ -142,7 +142,7 @@ impl Window {
         self.entries.len() < usize::from(if is_wide { self.shared_window } else { self.window })
     }
 
-    /// Gives a packet id; there must be room.
+    /// Adds a delivery and returns its new packet id. The window must have room.
     #[inline]
     pub(super) fn claim(&mut self, push: PushId, share: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
         debug_assert!(self.has_room_for(share, qos));
@@ -161,7 +161,7 @@ impl Window {
         packet_id
     }
 
-    /// Takes over what an earlier connection began; in the order it was first sent.
+    /// Adds a delivery that an earlier connection began. Calls must be in the order of first sending.
     pub(super) fn resume(&mut self, entry: InFlight) {
         (self.last_packet_id, self.free_ids) = (entry.packet_id, 0);
         self.entries.push_back(entry);
@@ -211,10 +211,10 @@ impl Window {
         self.entries.iter_mut().find(|entry| entry.packet_id == packet_id)
     }
 
-    /// Whether the PUBLISH of a packet id that was given may be written now.
+    /// Returns whether the PUBLISH with this packet id may be written now.
     pub(super) fn may_write(&self, packet_id: u16) -> bool {
         let ready = self.get(packet_id).is_some_and(|entry| entry.phase == Phase::Ready);
-        // Only what was taken over, and copies, can be more than the window holds.
+        // Only resumed deliveries and copies can overfill the window.
         let crowded = self.entries.len() > usize::from(self.window);
         let written = || self.entries.iter().filter(|entry| entry.is_written()).count();
         ready && (!crowded || written() < usize::from(self.window))
@@ -230,7 +230,7 @@ impl Window {
         entry
     }
 
-    /// The step with this request is on disk: what it was about, in its next phase.
+    /// Advances the delivery that waited for the commit of `request` to its next phase, and returns it.
     pub(super) fn recorded(&mut self, request: RequestNo) -> Option<InFlight> {
         let entry = self.entries.iter_mut().find(|entry| match entry.phase {
             Phase::Begin(waits) | Phase::Receive(waits) => waits == request,
@@ -247,7 +247,7 @@ impl Window {
         self.entries.iter_mut().find(|entry| entry.push == push && entry.share == share)
     }
 
-    /// Whether an earlier connection began to deliver `push` to the terminal itself, and the exchange is still open.
+    /// Returns whether the window has a resumed delivery of `push` to the terminal itself.
     pub(super) fn has_resumed(&self, push: PushId) -> bool {
         // Exchanges are resumed before any new one begins.
         let mut resumed = self.entries.iter().take_while(|entry| entry.resumed);

@@ -8,30 +8,30 @@ use smallvec::SmallVec;
 use super::{action::RequestNo, reason::Reason};
 use crate::subscriptions::{Filter, filter};
 
-/// Answers leave in the order the packets came ([MQTT-4.6.0-2], [MQTT-4.6.0-3]). Reading stops while
-/// the Receive Maximum of them wait for their commit, and packet ids bound the rest. A QoS 0 message that goes through the
-/// log waits here too, without packet id and acknowledgement.
+/// The inbound exchanges of one connection, which are acknowledged in order of arrival ([MQTT-4.6.0-2],
+/// [MQTT-4.6.0-3]). Reading stops while a Receive Maximum of them wait for their commit, and packet ids bound the rest.
+/// A QoS 0 message that goes through the log waits here too, without packet id or acknowledgement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inbound {
-    /// PUBACK or PUBREC is owed.
+    /// The packets that wait for their commit or their turn to be acknowledged.
     entries: VecDeque<Entry>,
-    /// Most terminals never publish with QoS 2.
+    /// Allocated on demand, because most terminals never publish with QoS 2.
     exchanges: Option<Box<Exchanges>>,
-    /// What the terminal has used of our Receive Maximum, counted as section 4.9 has it count: from 0 on every
-    /// connection, and an exchange that is over gives one back even if an earlier connection began it. So at most what
-    /// was resumed and a Receive Maximum are open.
+    /// How much of the edge's Receive Maximum the terminal has used, counted as in section 4.9: it starts at 0 on every
+    /// connection, and a finished exchange frees one even if an earlier connection began it. So the open exchanges are
+    /// at most the resumed ones plus the Receive Maximum.
     used: u16,
     has_answered: bool,
     /// See [`Self::probe`].
     is_probing: bool,
 }
 
-/// QoS 2 behind PUBREC.
+/// The QoS 2 exchanges whose PUBREC was sent.
 #[derive(Clone, Debug, Default)]
 struct Exchanges {
-    /// PUBREL did not come, or is being committed: the packet id is taken ([MQTT-4.3.3-10]).
+    /// The packet ids that stay in use until their PUBREL has arrived and is committed ([MQTT-4.3.3-10]).
     taken: BTreeSet<u16>,
-    /// PUBREL came; PUBCOMP waits for its commit.
+    /// The exchanges whose PUBCOMP waits for the commit of their PUBREL.
     completing: Vec<(RequestNo, u16)>,
 }
 
@@ -41,24 +41,24 @@ struct Entry {
     qos: Qos,
     request: RequestNo,
     answer: Option<Reason>,
-    /// Of a message that is being committed; otherwise empty. Most topics need no allocation of their own.
+    /// The topic of a message that is being committed; otherwise empty. Most topics fit inline.
     topic: SmallVec<u8, 64>,
 }
 
-/// What a PUBLISH with a packet id is.
+/// The state of the packet id of an inbound PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seen {
-    /// Its packet id is free.
+    /// The packet id is free.
     Never,
-    /// The same QoS, and its answer is still to come.
+    /// A PUBLISH with the same id and QoS waits for its acknowledgement.
     Waiting,
-    /// QoS 2, answered by PUBREC and waiting for PUBREL.
+    /// A QoS 2 exchange with this id has had its PUBREC, and waits for PUBREL.
     Taken,
     /// The packet id is used by an exchange of another QoS.
     InUse,
 }
 
-/// An answer that is due.
+/// An acknowledgement that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) packet_id: u16,
@@ -67,19 +67,19 @@ pub(super) struct Answer {
 }
 
 impl Inbound {
-    /// Of a session that was there before: the QoS 2 packet ids it has taken.
+    /// Restores the QoS 2 packet ids that a resumed session has in use.
     pub(super) fn resume(&mut self, taken: Vec<u16>) {
         if !taken.is_empty() {
             self.exchanges.get_or_insert_default().taken.extend(taken);
         }
     }
 
-    /// What Receive Maximum is held against ([MQTT-3.3.4-7]).
+    /// Returns the count that the Receive Maximum limits ([MQTT-3.3.4-7]).
     pub(super) fn used(&self) -> u16 {
         self.used
     }
 
-    /// Packets that wait for their commit.
+    /// Returns the number of packets that wait for their commit or their turn.
     pub(super) fn waiting(&self) -> usize {
         self.entries.len()
     }
@@ -95,7 +95,7 @@ impl Inbound {
         self.is_probing
     }
 
-    /// Whether a message waits for its commit, and not only refusals and reports.
+    /// Returns whether a message waits for its commit. Refusals and reports do not count.
     pub(super) fn has_messages(&self) -> bool {
         self.entries.iter().any(|entry| !entry.topic.is_empty())
     }
@@ -122,13 +122,13 @@ impl Inbound {
         self.seen(packet_id, Qos::AtLeastOnce) != Seen::Never
     }
 
-    /// `answer` is known at once for what never goes to the leader; it still waits for its turn.
+    /// Adds a report or a refused PUBLISH. If `answer` is already known, the packet still waits for its turn.
     pub(super) fn push(&mut self, packet_id: u16, qos: Qos, request: RequestNo, answer: Option<Reason>) {
         self.entries.push_back(Entry { packet_id, qos, request, answer, topic: SmallVec::new() });
         self.used = self.used.saturating_add(1);
     }
 
-    /// The same of a message that goes to the leader.
+    /// Adds a message that the leader has to commit.
     pub(super) fn push_message(&mut self, packet_id: u16, qos: Qos, request: RequestNo, topic: &str) {
         if self.entries.is_empty() {
             self.entries = VecDeque::with_capacity(1);
@@ -138,7 +138,7 @@ impl Inbound {
         self.used = self.used.saturating_add(u16::from(qos != Qos::AtMostOnce));
     }
 
-    /// Whether a message waits for its answer that a subscription with this filter would get.
+    /// Returns whether the filter `asked` matches a message that waits for its acknowledgement.
     pub(super) fn matches(&self, asked: &str) -> bool {
         if self.entries.is_empty() {
             return false;
@@ -159,7 +159,7 @@ impl Inbound {
         }
     }
 
-    /// The next packet to answer. A QoS 2 one is taken from then on, unless it was refused ([MQTT-4.3.3-9]).
+    /// Returns the next acknowledgement that is due. A QoS 2 packet id stays in use unless refused ([MQTT-4.3.3-9]).
     pub(super) fn pop_answered(&mut self) -> Option<Answer> {
         let reason = self.entries.front()?.answer?;
         let Entry { packet_id, qos, .. } = self.entries.pop_front()?;
@@ -175,7 +175,7 @@ impl Inbound {
         Some(Answer { packet_id, qos, reason })
     }
 
-    /// PUBREL came, and its end is being committed.
+    /// Notes that the PUBREL for `packet_id` is being committed.
     pub(super) fn pubrel(&mut self, packet_id: u16, request: RequestNo) {
         self.exchanges.get_or_insert_default().completing.push((request, packet_id));
     }
@@ -185,14 +185,14 @@ impl Inbound {
         exchanges.is_some_and(|exchanges| exchanges.completing.iter().any(|(_, id)| *id == packet_id))
     }
 
-    /// The packet id whose PUBREL has this request.
+    /// Returns the packet id of the PUBREL that `request` has committed, if any.
     pub(super) fn pubrel_committed(&mut self, request: RequestNo) -> Option<u16> {
         let completing = &mut self.exchanges.as_mut()?.completing;
         let at = completing.iter().position(|(waits, _)| *waits == request)?;
         Some(completing.remove(at).1)
     }
 
-    /// The exchange is over; says whether there was one.
+    /// Ends a QoS 2 exchange, and returns whether it existed.
     pub(super) fn complete(&mut self, packet_id: u16) -> bool {
         let Some(exchanges) = &mut self.exchanges else { return false };
         let taken = exchanges.taken.remove(&packet_id);

@@ -2,7 +2,7 @@
 
 use cluster_proto::EdgeMs;
 
-/// A transfer that is slower than this is no sign of life.
+/// A slower transfer does not keep a connection alive.
 const BYTES_PER_SECOND_MIN: u64 = 100;
 
 /// Advances the time of a connection's last progress for `bytes` that have moved, at most to now.
@@ -10,10 +10,10 @@ pub fn credit(since_ms: EdgeMs, now_ms: EdgeMs, bytes: usize) -> EdgeMs {
     since_ms.saturating_add(bytes as u64 * 1_000 / BYTES_PER_SECOND_MIN).min(now_ms)
 }
 
-/// The keep alive of one connection ([MQTT-3.1.2-22]: one and a half times what was agreed).
+/// The timer of one connection, which allows silence for one and a half times the Keep Alive ([MQTT-3.1.2-22]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeepAlive {
-    /// 0: none.
+    /// The longest silence; 0 disables the timer.
     silence_ms_max: u64,
     heard_ms: EdgeMs,
 }
@@ -27,7 +27,7 @@ impl KeepAlive {
         self.heard_ms = now_ms;
     }
 
-    /// Part of a packet has moved. Each byte counts for the time that it takes at [`BYTES_PER_SECOND_MIN`].
+    /// Credits a partial transfer. Each byte counts for the time that it takes at [`BYTES_PER_SECOND_MIN`].
     pub(super) fn progress(&mut self, now_ms: EdgeMs, bytes: usize) {
         self.heard_ms = credit(self.heard_ms, now_ms, bytes);
     }

@@ -6,10 +6,10 @@ use cluster_proto::{MessageProperties, Qos, link::SubscriptionOptions};
 
 use super::reason::Reason;
 
-/// The version a connection speaks.
+/// The MQTT version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProtocolVersion {
-    /// MQTT 3.1 (`MQIsdp`): on the wire like 3.1.1.
+    /// MQTT 3.1 (`MQIsdp`), which is encoded like 3.1.1.
     V31,
     /// MQTT 3.1.1.
     V311,
@@ -18,7 +18,7 @@ pub enum ProtocolVersion {
 }
 
 impl ProtocolVersion {
-    /// The protocol level of its CONNECT.
+    /// Returns the protocol level in CONNECT.
     pub fn level(self) -> u8 {
         match self {
             Self::V31 => 3,
@@ -27,7 +27,7 @@ impl ProtocolVersion {
         }
     }
 
-    /// Whether packets have properties and reason codes.
+    /// Returns whether this is MQTT 5, whose packets have properties and reason codes.
     pub fn is_v5(self) -> bool {
         self == Self::V5
     }
@@ -36,31 +36,31 @@ impl ProtocolVersion {
 /// A control packet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Packet {
-    /// Terminal to edge, first and once.
+    /// The connection request, which a terminal sends first and only once.
     Connect(Box<Connect>),
-    /// Its answer.
+    /// The response to CONNECT.
     ConnAck(Box<ConnAck>),
-    /// A message. (Deliveries leave as [`super::Action::Deliver`], encoded once for many.)
+    /// A message. Deliveries use [`super::Action::Deliver`] instead, so that one encoding serves many terminals.
     Publish(Box<Publish>),
-    /// Answers a QoS 1 PUBLISH.
+    /// The response to a QoS 1 PUBLISH.
     PubAck(Ack),
-    /// First answer to a QoS 2 PUBLISH.
+    /// The response to a QoS 2 PUBLISH.
     PubRec(Ack),
-    /// Answers PUBREC.
+    /// The response to PUBREC.
     PubRel(Ack),
-    /// Answers PUBREL.
+    /// The response to PUBREL.
     PubComp(Ack),
-    /// Asks for subscriptions.
+    /// A request to add subscriptions.
     Subscribe(Subscribe),
-    /// Its answer.
+    /// The response to SUBSCRIBE.
     SubAck(Codes),
-    /// Gives subscriptions up.
+    /// A request to remove subscriptions.
     Unsubscribe(Unsubscribe),
-    /// Its answer.
+    /// The response to UNSUBSCRIBE.
     UnsubAck(Codes),
-    /// Still there?
+    /// A keep-alive request.
     PingReq,
-    /// Yes.
+    /// The response to PINGREQ.
     PingResp,
     /// The last packet of a connection.
     Disconnect(Box<Disconnect>),
@@ -71,27 +71,27 @@ pub enum Packet {
 /// CONNECT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Connect {
-    /// From protocol name and level.
+    /// The version, from the protocol name and level.
     pub version: ProtocolVersion,
-    /// The protocol level has the bit by which another broker says so, before MQTT 5.
+    /// Whether the protocol level has the high bit set, by which a bridge identifies itself before MQTT 5.
     pub is_bridge: bool,
-    /// Clean Start, in 3.1.1 Clean Session.
+    /// Clean Start, or Clean Session before MQTT 5.
     pub clean_start: bool,
-    /// Seconds; 0: none.
+    /// The Keep Alive in seconds; 0 disables it.
     pub keep_alive_s: u16,
-    /// May be empty.
+    /// The Client Identifier, which may be empty.
     pub client_id: String,
-    /// Kept until the terminal is gone.
+    /// The Will Message.
     pub will: Option<Box<Will>>,
-    /// In Carillon the app's name.
+    /// The User Name: the app's name, or a user name for a login step.
     pub user_name: Option<String>,
-    /// In Carillon the credential.
+    /// The Password: a credential, or a secret for a login step.
     pub password: Option<Bytes>,
-    /// MQTT 5.
+    /// The MQTT 5 properties.
     pub properties: ConnectProperties,
 }
 
-/// Properties of CONNECT, with the defaults of MQTT 5.
+/// The properties of CONNECT. Absent ones have the defaults of MQTT 5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConnectProperties {
     /// Session Expiry Interval.
@@ -110,93 +110,93 @@ pub struct ConnectProperties {
     pub authentication_method: Option<String>,
     /// Authentication Data.
     pub authentication_data: Option<Bytes>,
-    /// In order.
+    /// The User Properties, in order.
     pub user_properties: Vec<(String, String)>,
 }
 
 /// The will of a CONNECT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Will {
-    /// Where it goes.
+    /// The Will Topic.
     pub topic: String,
-    /// What it says.
+    /// The Will Payload.
     pub payload: Bytes,
-    /// How.
+    /// The Will QoS.
     pub qos: Qos,
-    /// Kept for later subscribers.
+    /// The Will Retain flag.
     pub retain: bool,
     /// Will Delay Interval.
     pub delay_s: u32,
     /// Message Expiry Interval.
     pub expiry_s: Option<u32>,
-    /// Passed on unchanged.
+    /// The properties that are forwarded unchanged.
     pub properties: MessageProperties,
 }
 
 /// CONNACK.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConnAck {
-    /// Whether the session was there before.
+    /// The Session Present flag.
     pub session_present: bool,
-    /// Success or why not; MQTT 3.1.1 gets [`Reason::connack_v3`].
+    /// The reason code. Before MQTT 5, it is encoded with [`Reason::connack_v3`].
     pub reason: Reason,
-    /// MQTT 5.
+    /// The MQTT 5 properties.
     pub properties: ConnAckProperties,
 }
 
-/// Properties of CONNACK; absent ones have the default the specification gives them.
+/// The properties of CONNACK. Absent ones have the defaults of MQTT 5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConnAckProperties {
-    /// If it is not what was asked for.
+    /// Session Expiry Interval, if it differs from the requested one.
     pub session_expiry_s: Option<u32>,
-    /// How many QoS 1 and 2 PUBLISH we take at a time.
+    /// Receive Maximum: how many unfinished QoS 1 and 2 PUBLISH packets the edge accepts.
     pub receive_maximum: Option<u16>,
-    /// The highest QoS we take.
+    /// Maximum QoS.
     pub maximum_qos: Option<Qos>,
     /// Whether retained messages are supported.
     pub retain_available: Option<bool>,
-    /// The largest packet we take.
+    /// Maximum Packet Size.
     pub packet_len_max: Option<u32>,
-    /// The client id we gave.
+    /// Assigned Client Identifier.
     pub assigned_client_id: Option<String>,
-    /// How many topic aliases we take.
+    /// Topic Alias Maximum.
     pub topic_alias_maximum: Option<u16>,
-    /// For people.
+    /// Reason String.
     pub reason_string: Option<String>,
-    /// Whether wildcards may be subscribed to.
+    /// Whether wildcard subscriptions are supported.
     pub wildcard_available: Option<bool>,
     /// Whether subscription identifiers are supported.
     pub subscription_ids_available: Option<bool>,
     /// Whether shared subscriptions are supported.
     pub shared_available: Option<bool>,
-    /// If it is not what was asked for.
+    /// Server Keep Alive, if it differs from the requested one.
     pub server_keep_alive_s: Option<u16>,
-    /// Where answers to requests may go, if it was asked for.
+    /// Response Information, if the terminal requested it.
     pub response_information: Option<String>,
-    /// Where else to go.
+    /// Server Reference: another server to use.
     pub server_reference: Option<String>,
     /// The method of enhanced authentication ([MQTT-4.12.0-5]).
     pub authentication_method: Option<String>,
-    /// Whether it has the user property [`super::size::METADATA_PROPERTY`].
+    /// Whether the CONNACK has the user property [`super::size::METADATA_PROPERTY`].
     pub grants_metadata: bool,
 }
 
 /// PUBLISH.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Publish {
-    /// Sent before.
+    /// The DUP flag: the packet may have been sent before.
     pub dup: bool,
     /// Quality of service.
     pub qos: Qos,
-    /// Keep for later subscribers; or, to a terminal: was kept.
+    /// The RETAIN flag.
     pub retain: bool,
-    /// Empty only with a topic alias.
+    /// The Topic Name, which may be empty only with a Topic Alias.
     pub topic: String,
-    /// 0 with QoS 0.
+    /// The packet id; 0 with QoS 0.
     pub packet_id: u16,
-    /// The content.
+    /// The payload.
     pub payload: Bytes,
-    /// Passed on unchanged.
+    /// The properties that are forwarded unchanged.
     pub properties: MessageProperties,
     /// Message Expiry Interval.
     pub expiry_s: Option<u32>,
@@ -209,97 +209,97 @@ pub struct Publish {
 /// PUBACK, PUBREC, PUBREL or PUBCOMP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// Of the PUBLISH.
+    /// The packet id of the PUBLISH.
     pub packet_id: u16,
-    /// Success in MQTT 3.1.1.
+    /// The reason code; always success before MQTT 5.
     pub reason: Reason,
 }
 
 /// SUBSCRIBE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribe {
-    /// Comes back in SUBACK.
+    /// The packet id, which SUBACK repeats.
     pub packet_id: u16,
-    /// At least one. Their `options.identifier` is the packet's Subscription Identifier.
+    /// The filters, at least one. The `options.identifier` of each is the packet's Subscription Identifier.
     pub filters: Vec<SubscribeFilter>,
 }
 
 /// One filter of a SUBSCRIBE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribeFilter {
-    /// As sent; not validated.
+    /// The filter as sent, not yet validated.
     pub filter: String,
-    /// Asked for.
+    /// The requested maximum QoS.
     pub qos: Qos,
-    /// MQTT 5 options; defaults otherwise.
+    /// The subscription options of MQTT 5, or the defaults for earlier versions.
     pub options: SubscriptionOptions,
 }
 
 /// SUBACK or UNSUBACK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Codes {
-    /// Of the request.
+    /// The packet id of the request.
     pub packet_id: u16,
-    /// One per filter, in order.
+    /// The reason codes, one per filter and in the same order.
     pub codes: Vec<Reason>,
 }
 
 /// UNSUBSCRIBE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsubscribe {
-    /// Comes back in UNSUBACK.
+    /// The packet id, which UNSUBACK repeats.
     pub packet_id: u16,
-    /// At least one; not validated.
+    /// The filters, at least one, not yet validated.
     pub filters: Vec<String>,
 }
 
 /// DISCONNECT.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Disconnect {
-    /// Success ("normal") in MQTT 3.1.1.
+    /// The reason code; always success (normal disconnection) before MQTT 5.
     pub reason: Reason,
-    /// From a terminal: replaces what CONNECT said.
+    /// The Session Expiry Interval from a terminal, which replaces that of CONNECT.
     pub session_expiry_s: Option<u32>,
-    /// For people.
+    /// Reason String.
     pub reason_string: Option<String>,
-    /// To a terminal: where else to go.
+    /// Server Reference: another server for the terminal to use.
     pub server_reference: Option<String>,
 }
 
 /// AUTH (MQTT 5).
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Auth {
-    /// Success, continue, or re-authenticate.
+    /// The reason code: success, continue authentication, or re-authenticate.
     pub reason: Reason,
     /// Authentication Method.
     pub method: Option<String>,
     /// Authentication Data.
     pub data: Option<Bytes>,
-    /// For people.
+    /// Reason String.
     pub reason_string: Option<String>,
-    /// In order.
+    /// The User Properties, in order.
     pub user_properties: Vec<(String, String)>,
 }
 
-/// Bytes that are not MQTT, or break a rule that holds for a packet alone.
+/// The error for bytes that are not MQTT, or for a packet that is invalid in any state of the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Malformed {
-    /// What DISCONNECT or CONNACK says about it.
+    /// The reason code for DISCONNECT or CONNACK.
     pub reason: Reason,
-    /// For the log.
+    /// A description for the log and the Reason String.
     pub what: &'static str,
-    /// The version, where the bytes told it before they went wrong: an answer must be in it.
+    /// The version, if it was decoded before the error. A response must use it.
     pub version: Option<ProtocolVersion>,
 }
 
 impl Malformed {
-    /// Malformed in the sense of section 1.2 of the specification.
+    /// Creates the error for a Malformed Packet, as section 1.2 of the specification defines it.
     pub fn packet(what: &'static str) -> Self {
         Self { reason: Reason::MALFORMED_PACKET, what, version: None }
     }
 
-    /// Well formed, and not allowed.
+    /// Creates the error for a Protocol Error: the packet can be parsed, but is not allowed.
     pub fn protocol(what: &'static str) -> Self {
         Self { reason: Reason::PROTOCOL_ERROR, what, version: None }
     }

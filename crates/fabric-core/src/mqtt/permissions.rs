@@ -8,22 +8,22 @@ use cluster_proto::{
 use super::rules::{self, Subject};
 use crate::subscriptions::filter;
 
-/// What a terminal may publish and subscribe to: what its credential says, and where that says nothing, the rules.
+/// The topics that a terminal may publish and subscribe to. Its credential decides, or else the rules do.
 ///
-/// Filters are expanded once: `{terminal}` stands for the terminal id. An id with a character that has a meaning in
-/// filters would widen them (`+`, `#`) or shift them (`/`): filters that name it are then left out.
+/// Filters are expanded once, with `{terminal}` replaced by the terminal id. An id that contains `+` or `#` would widen
+/// a filter, and `/` would shift its levels, so for such an id the filters with the placeholder are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions(Option<Box<Restrictions>>);
 
-/// Allocated only where it differs from [`UNRESTRICTED`].
+/// Allocated only if it differs from [`UNRESTRICTED`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Restrictions {
-    /// `None`: as the rules say.
+    /// The credential's filters, or `None` if the rules decide. Likewise for `subscribe`.
     publish: Option<Box<[Box<str>]>>,
     subscribe: Option<Box<[Box<str>]>>,
-    /// Expanded. `None`: there are none, and everything but `$SYS` is allowed.
+    /// The expanded rules. `None` means that there are no rules, which allows everything but `$SYS`.
     rules: Option<Box<[TopicRule]>>,
-    /// Whatever the rules say.
+    /// Whether `$SYS` may be read regardless of the rules.
     reads_sys: bool,
 }
 
@@ -33,12 +33,12 @@ static UNRESTRICTED: Restrictions =
 const TERMINAL: &str = "{terminal}";
 
 impl Permissions {
-    /// Everything but `$SYS`.
+    /// Returns permissions for everything but `$SYS`.
     pub fn everything() -> Self {
         Self::default()
     }
 
-    /// As a credential's claims say. Invalid filters permit nothing.
+    /// Creates permissions from a credential's claims. Invalid filters permit nothing.
     pub fn new(terminal: &TerminalId, publish: Option<&[String]>, subscribe: Option<&[String]>) -> Self {
         Self::of(Restrictions {
             publish: publish.map(|filters| expand(terminal, filters)),
@@ -47,7 +47,7 @@ impl Permissions {
         })
     }
 
-    /// Everything, and reading `$SYS`.
+    /// Like `everything`, but also permits subscribing to `$SYS`.
     pub fn reading_sys() -> Self {
         Self::of(Restrictions { reads_sys: true, ..Restrictions::default() })
     }
@@ -61,17 +61,17 @@ impl Permissions {
         self.0.as_deref().unwrap_or(&UNRESTRICTED)
     }
 
-    /// Whether rules make a difference.
+    /// Returns whether rules decide about publishing, subscribing or both.
     pub fn follows_rules(&self) -> bool {
         self.get().publish.is_none() || self.get().subscribe.is_none()
     }
 
-    /// Whether rules decide what it may publish.
+    /// Returns whether rules decide what the terminal may publish.
     pub fn publishes_by_rules(&self) -> bool {
         self.get().publish.is_none()
     }
 
-    /// These rules hold in place of those before. The first that matches decides; where none does, it is refused.
+    /// Replaces the rules. The first matching rule decides; if there are rules and none matches, access is denied.
     pub fn set_rules<'a>(&mut self, all: impl IntoIterator<Item = &'a TopicRule>, subject: &Subject<'_>) {
         let mut all = all.into_iter().peekable();
         let expand = |rule: &'a TopicRule| {
@@ -81,12 +81,12 @@ impl Permissions {
         *self = Self::of(Restrictions { rules, ..self.0.take().map(|before| *before).unwrap_or_default() });
     }
 
-    /// The rules as they hold for this terminal, if there are any.
+    /// Returns the rules as expanded for this terminal, if there are any.
     pub fn rules(&self) -> Option<&[TopicRule]> {
         self.get().rules.as_deref()
     }
 
-    /// A rule that allows has to cover all of a filter; one that denies, any part.
+    /// Applies the rules. An allow rule must cover all of `wanted`, while a deny rule need only overlap it.
     fn is_allowed(&self, action: TopicAction, wanted: &str) -> bool {
         let Some(rules) = &self.get().rules else { return !filter::is_sys_topic(wanted) };
         let matches = |rule: &&TopicRule| match rule.allows {
@@ -97,7 +97,7 @@ impl Permissions {
         rules.find(matches).is_some_and(|rule| rule.allows)
     }
 
-    /// Whether it may publish to a valid topic.
+    /// Returns whether the terminal may publish to a valid topic.
     #[inline]
     pub fn may_publish(&self, topic: &str) -> bool {
         match &self.get().publish {
@@ -109,13 +109,13 @@ impl Permissions {
         }
     }
 
-    /// Whether it may receive a message that is owed to a subscription, which may be older than these permissions.
+    /// Returns whether the terminal may receive a message for a subscription, which may predate these permissions.
     #[inline]
     pub fn may_receive(&self, topic: &str) -> bool {
         (self.get().subscribe.is_none() && self.get().rules.is_none()) || self.may_subscribe(topic)
     }
 
-    /// Whether it may subscribe to a valid, plain filter: all of it must be permitted.
+    /// Returns whether the terminal may subscribe to a valid, plain filter. All of the filter must be permitted.
     pub fn may_subscribe(&self, wanted: &str) -> bool {
         match &self.get().subscribe {
             None if self.get().reads_sys && filter::is_sys_topic(wanted) => true,

@@ -4,8 +4,8 @@ use std::fmt;
 
 use cluster_proto::link::{RefuseReason, UnbindReason};
 
-/// A reason code of MQTT 5 (section 2.4). MQTT 3.1.1 knows a few of them, under other numbers: see
-/// [`Reason::connack_v3`] and [`Reason::suback_v3`].
+/// A reason code of MQTT 5 (section 2.4). MQTT 3.1.1 has a few of them, under other numbers: see [`Reason::connack_v3`]
+/// and [`Reason::suback_v3`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Reason(pub u8);
 
@@ -15,7 +15,7 @@ macro_rules! reasons {
             $(#[doc = concat!("`", stringify!($code), "` ", $name, ".")]
             pub const $constant: Self = Self($code);)*
 
-            /// The name the specification gives it.
+            /// Returns the code's name in the specification.
             pub fn name(self) -> &'static str {
                 match self.0 {
                     $($code => $name,)*
@@ -73,12 +73,12 @@ reasons! {
 }
 
 impl Reason {
-    /// Whether it says that something failed.
+    /// Returns whether the code indicates a failure.
     pub fn is_error(self) -> bool {
         self.0 >= 0x80
     }
 
-    /// Whether it says that a packet is not what it must be, whoever sent it.
+    /// Returns whether the code means that the packet itself is invalid, regardless of its sender.
     pub fn is_about_the_packet(self) -> bool {
         matches!(
             self,
@@ -90,7 +90,7 @@ impl Reason {
         )
     }
 
-    /// The return code of CONNACK in MQTT 3.1 and 3.1.1 (table 3.1).
+    /// Returns the CONNACK return code for MQTT 3.1 and 3.1.1 (table 3.1).
     pub fn connack_v3(self) -> u8 {
         match self {
             Self::SUCCESS => 0,
@@ -102,7 +102,7 @@ impl Reason {
         }
     }
 
-    /// The return code of SUBACK in MQTT 3.1 and 3.1.1: the granted QoS or failure ([MQTT-3.9.3-2]).
+    /// Returns the SUBACK return code for MQTT 3.1 and 3.1.1: the granted QoS or failure ([MQTT-3.9.3-2]).
     pub fn suback_v3(self) -> u8 {
         self.0.min(0x80)
     }
@@ -132,7 +132,7 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// The Reason String. Devices compare these texts, so they never change.
+    /// Returns the Reason String. Devices compare these texts, so they never change.
     pub fn text(self) -> &'static str {
         match self {
             Self::Expired => "credential expired",
@@ -141,7 +141,7 @@ impl Denial {
         }
     }
 
-    /// The denial that the leader's answer stands for, if any.
+    /// Returns the denial that corresponds to the leader's refusal, if any.
     pub fn of(refused: RefuseReason) -> Option<Self> {
         match refused {
             RefuseReason::Revoked => Some(Self::Revoked),
@@ -158,34 +158,34 @@ pub enum CloseCause {
     Disconnected,
     /// The network connection ended without DISCONNECT.
     ConnectionLost,
-    /// No CONNECT in time; nothing is answered.
+    /// No CONNECT arrived in time. Nothing is sent.
     ConnectTimeout,
-    /// CONNECT was refused, for this.
+    /// CONNECT was refused with this reason code.
     Refused(Reason),
     /// CONNECT was refused, although its credential is genuine.
     Denied(Denial),
     /// The terminal broke the protocol or a limit.
     Peer(Reason),
-    /// Nothing heard for one and a half times the keep alive ([MQTT-3.1.2-22]).
+    /// The terminal was silent for one and a half times the Keep Alive ([MQTT-3.1.2-22]).
     KeepAliveTimeout,
-    /// Its credential expired while it was connected. 0x87: the spec has no code of its own.
+    /// The credential expired during the connection. MQTT has no specific code for this, so 0x87 is sent.
     CredentialExpired,
     /// The leader ended the binding.
     Unbound(UnbindReason),
-    /// This edge is going down.
+    /// This edge is shutting down.
     ServerShuttingDown,
-    /// The edge has no leader any more and sends its terminals elsewhere.
+    /// The edge is cut off from the leader, or the leader refused a request whose response cannot report a failure.
     ServerUnavailable,
-    /// The connection could not keep up with what it must be told (its output is over the bound).
+    /// The terminal reads too slowly: the connection's output has exceeded its bound.
     TooSlow,
-    /// This edge sends its terminals elsewhere for now.
+    /// This edge redirects its terminals temporarily.
     UseAnotherServer,
-    /// This edge is gone for good.
+    /// This edge redirects its terminals permanently.
     ServerMoved,
 }
 
 impl CloseCause {
-    /// What has become of the credential, if that is the cause.
+    /// Returns why the credential is invalid, if that is the cause.
     pub fn denial(self) -> Option<Denial> {
         match self {
             Self::Denied(denial) => Some(denial),
@@ -196,7 +196,7 @@ impl CloseCause {
         }
     }
 
-    /// What MQTT 5 DISCONNECT says; `None`: nothing is sent.
+    /// Returns the reason code for an MQTT 5 DISCONNECT, or `None` if none is sent.
     pub fn disconnect_reason(self) -> Option<Reason> {
         match self {
             Self::Disconnected | Self::ConnectionLost | Self::ConnectTimeout | Self::Refused(_) => None,
@@ -216,7 +216,7 @@ impl CloseCause {
         }
     }
 
-    /// What CONNACK says when this happens before it was sent; `None`: nothing is sent.
+    /// Returns the reason code for CONNACK if the connection ends before that packet, or `None` if none is sent.
     pub fn connack_reason(self) -> Option<Reason> {
         match self {
             Self::Disconnected | Self::ConnectionLost | Self::ConnectTimeout => None,
@@ -246,16 +246,16 @@ pub enum AuthRefusal {
     NotAuthorized,
     /// A genuine credential that is no longer valid.
     Denied(Denial),
-    /// The edge may not accept terminals now: no lease, or draining.
+    /// The edge cannot decide now, for example because it has no keys from a leader yet or a login step has failed.
     Unavailable,
-    /// Too much is being connected at once.
+    /// The login should be retried later, for example because too many are in progress.
     Busy,
-    /// Its app has no room for another terminal.
+    /// The app has reached its quota of terminals.
     Quota,
 }
 
 impl AuthRefusal {
-    /// What CONNACK says.
+    /// Returns the reason code for CONNACK.
     pub fn reason(self) -> Reason {
         match self {
             Self::BadCredential => Reason::BAD_USER_NAME_OR_PASSWORD,
@@ -267,7 +267,7 @@ impl AuthRefusal {
     }
 }
 
-/// What CONNACK says when the leader refuses a binding.
+/// Returns the reason code for CONNACK when the leader refuses a binding.
 pub fn refused_bind(refused: RefuseReason) -> Reason {
     match refused {
         RefuseReason::NotAuthorized | RefuseReason::Revoked | RefuseReason::Deleted => Reason::NOT_AUTHORIZED,
@@ -276,7 +276,7 @@ pub fn refused_bind(refused: RefuseReason) -> Reason {
     }
 }
 
-/// What DISCONNECT says when a fresh credential is refused: it has fewer codes than CONNACK.
+/// Returns the reason code for DISCONNECT when re-authentication fails. DISCONNECT lacks some codes of CONNACK.
 pub fn refused_reauthentication(refused: AuthRefusal) -> Reason {
     match refused {
         AuthRefusal::BadCredential | AuthRefusal::NotAuthorized | AuthRefusal::Denied(_) => {
@@ -287,7 +287,7 @@ pub fn refused_reauthentication(refused: AuthRefusal) -> Reason {
     }
 }
 
-/// What SUBACK, UNSUBACK, PUBACK and PUBREC say when the leader refuses.
+/// Returns the reason code for SUBACK, UNSUBACK, PUBACK or PUBREC when the leader refuses the request.
 pub fn refused_request(refused: RefuseReason) -> Reason {
     match refused {
         RefuseReason::NotAuthorized | RefuseReason::Revoked | RefuseReason::Deleted => Reason::NOT_AUTHORIZED,

@@ -7,20 +7,20 @@ use cluster_proto::{PushId, Qos, link::RetainedRest};
 
 use super::action::{Action, RequestNo};
 
-/// What one subscription is still to get.
+/// The retained messages that one subscription has yet to receive.
 #[derive(Clone, Debug)]
 pub(super) struct Ask {
-    /// Plain.
+    /// The filter, which is not shared.
     pub(super) filter: Box<str>,
-    /// Granted.
+    /// The granted QoS.
     pub(super) qos: Qos,
     pub(super) identifier: Option<u32>,
     pub(super) no_local: bool,
     /// See [`cluster_proto::link::RetainedAsk::upto`].
     pub(super) upto: u64,
-    /// The last topic that came.
+    /// The position: the last topic that was received.
     pub(super) after: Option<String>,
-    /// Only this topic is asked for, because the position of an earlier connection had passed it.
+    /// If set, only this topic is requested, because the position of an earlier connection had passed it.
     pub(super) topic: Option<String>,
 }
 
@@ -34,12 +34,12 @@ impl Ask {
     }
 }
 
-/// One ask is under way at a time, and the next page is asked for when all of the last one is written: a terminal that
-/// does not read holds one page. Bounded by the subscriptions of the session.
+/// The asks of one session, bounded by its subscriptions. One request is outstanding at a time, and the next page is
+/// requested only when the last one is written, so a terminal that does not read holds one page.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asks {
     asks: VecDeque<Ask>,
-    /// Of all of them, so that thousands are not searched for each new one.
+    /// The filters in `asks`, so that a new subscription need not search thousands of them.
     filters: BTreeSet<Box<str>>,
     /// The asks for single topics, by filter. They precede the others, and are not in `filters`.
     topics: BTreeMap<Box<str>, BTreeSet<String>>,
@@ -47,11 +47,11 @@ pub(super) struct Asks {
     behind: Vec<Ask>,
     /// By filter, the topics that pages omit, because an earlier connection has begun their QoS 2 exchange.
     omitted: BTreeMap<Box<str>, BTreeSet<String>>,
-    /// Under way.
+    /// The outstanding request.
     request: Option<Request>,
-    /// Refused, for want of a leader: until there is one again.
+    /// Whether requests are suspended until there is a leader again.
     parked: bool,
-    /// The page that is being written, and how far.
+    /// The ask of the page that is being written, whose `after` is the last topic written.
     page: Option<Ask>,
     /// The push after which that page was read, until the page is moved ahead of the live messages that wait for it.
     pub(super) unplaced: Option<PushId>,
@@ -60,12 +60,12 @@ pub(super) struct Asks {
 #[derive(Clone, Copy, Debug)]
 struct Request {
     no: RequestNo,
-    /// It is not for the first ask, but for one that was given up meanwhile: its answer is awaited, and nothing else.
+    /// Whether the request's ask has been removed. The response is still awaited, but then ignored.
     given_up: bool,
 }
 
 impl Asks {
-    /// Begins for a subscription, or again for one that was asked for before.
+    /// Adds the ask of a subscription, replacing any earlier one for its filter.
     pub(super) fn add(&mut self, ask: Ask) {
         self.remove(&ask.filter);
         self.filters.insert(ask.filter.clone());
@@ -90,7 +90,7 @@ impl Asks {
         self.omitted.get(filter).is_some_and(|topics| topics.contains(topic))
     }
 
-    /// The subscription was given up.
+    /// Removes the asks for `filter`.
     pub(super) fn remove(&mut self, filter: &str) {
         self.omitted.remove(filter);
         let had_topics = self.topics.remove(filter).is_some();
@@ -105,7 +105,7 @@ impl Asks {
         self.asks.retain(|ask| *ask.filter != *filter);
     }
 
-    /// Nothing to ask for, no answer to come, and nothing for another connection to go on with.
+    /// Returns whether nothing is left to request, to await, or to hand over to another connection.
     pub(super) fn is_empty(&self) -> bool {
         self.asks.is_empty() && self.request.is_none() && self.behind.is_empty()
     }
@@ -128,7 +128,7 @@ impl Asks {
         self.page.as_ref().is_some_and(|page| *page.filter == *filter)
     }
 
-    /// The next page to ask for, if none is under way.
+    /// Returns the request for the next page, unless one is outstanding or requests are suspended.
     pub(super) fn next<M>(&mut self, number: impl FnOnce() -> RequestNo) -> Option<Action<M>> {
         if self.request.is_some() || self.parked {
             return None;
@@ -140,7 +140,7 @@ impl Asks {
         Some(Action::Retained { request, filter, upto: *upto, after: after.clone() })
     }
 
-    /// The ask a page answers, which goes on behind `next`.
+    /// Handles the response to `request`, and returns its ask, which continues after the topic `next` if there is one.
     pub(super) fn answered(&mut self, request: RequestNo, next: Option<String>) -> Option<Ask> {
         if !self.ends(request) {
             return None;
@@ -156,7 +156,7 @@ impl Asks {
         }
     }
 
-    /// The last page has its place in the queue, where the messages of `topics` stay behind live values.
+    /// Notes that the last page has its place in the queue, where the messages of `topics` stay behind live values.
     pub(super) fn placed(&mut self, topics: Vec<String>) {
         self.unplaced = None;
         if let Some(page) = &self.page {
@@ -181,9 +181,9 @@ impl Asks {
         }
     }
 
-    /// What another connection has to go on with. `is_writing`: messages of the last page are still queued.
-    /// It resumes some queued messages as QoS 2 exchanges: `recorded` has the topics of those that the last page waits
-    /// for, and `trailing` those of the others.
+    /// Returns the positions from which the next connection continues. `is_writing` means that messages of the last
+    /// page are still queued. That connection resumes some queued messages as QoS 2 exchanges: `recorded` has the
+    /// topics of those that the last page waits for, and `trailing` those of the others.
     pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
         let page = self.page.as_ref().filter(|_| is_writing);
         let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);
@@ -219,14 +219,14 @@ impl Asks {
         open.map(Ask::rest).chain(exceptions).collect()
     }
 
-    /// Not now: asked again when there is a leader.
+    /// Handles a temporary refusal: the request is repeated when there is a leader again.
     pub(super) fn park(&mut self, request: RequestNo) {
         if self.ends(request) {
             self.parked = true;
         }
     }
 
-    /// Never: nothing comes for this subscription.
+    /// Handles a permanent refusal: the ask is dropped.
     pub(super) fn refused(&mut self, request: RequestNo) {
         if self.ends(request) {
             self.pop();
@@ -242,12 +242,12 @@ impl Asks {
         Some(ask)
     }
 
-    /// Whether `request`, which is answered, was for the first ask.
+    /// Ends `request` if it is outstanding, and returns whether it was for the ask that is now first.
     fn ends(&mut self, request: RequestNo) -> bool {
         self.request.take_if(|under_way| under_way.no == request).is_some_and(|ended| !ended.given_up)
     }
 
-    /// There is a leader again, who knows of no request.
+    /// Forgets the outstanding request, which is unknown to the leader on a new link, and allows requests again.
     pub(super) fn restart(&mut self) {
         self.request = None;
         self.parked = false;
@@ -299,7 +299,7 @@ mod tests {
         assert!(asks.answered(RequestNo(1), None).is_none() && asks.is_empty());
     }
 
-    /// Found by fuzzing: who subscribed and unsubscribed in turn had any number of requests with the leader.
+    /// Found by fuzzing: alternating SUBSCRIBE and UNSUBSCRIBE must not pile up requests at the leader.
     #[test]
     fn what_was_given_up_is_answered_before_the_next_is_asked_for() {
         let mut asks = Asks::default();

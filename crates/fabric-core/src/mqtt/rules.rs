@@ -13,14 +13,14 @@ const FORM: &str =
     "a rule must be `allow` or `deny`, then `publish`, `subscribe` or `all`, then a topic filter";
 const PLACEHOLDERS: &str = "the placeholders are {terminal}, {user}, {alias} and {tag:KEY}";
 
-/// Whom rules are applied to.
+/// The terminal for which rules are expanded.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// Its id.
+    /// The terminal's id.
     pub terminal: &'a str,
     /// The user name, if a login has proven it.
     pub user: Option<&'a str>,
-    /// As registered.
+    /// The terminal's registered tags and alias.
     pub attributes: &'a Attributes,
 }
 
@@ -33,7 +33,7 @@ enum Piece<'a> {
     Tag(&'a str),
 }
 
-/// Reads a rule.
+/// Parses a rule.
 pub fn parse(text: &str) -> Result<TopicRule, String> {
     let (verb, rest) = text.trim().split_once(char::is_whitespace).ok_or(FORM)?;
     let (action, filter) = rest.trim_start().split_once(char::is_whitespace).ok_or(FORM)?;
@@ -48,12 +48,12 @@ pub fn parse(text: &str) -> Result<TopicRule, String> {
     new(allows, self::action(action).ok_or(FORM)?, filter.trim_start())
 }
 
-/// The action of this name.
+/// Returns the action with this name.
 pub fn action(name: &str) -> Option<TopicAction> {
     [TopicAction::Publish, TopicAction::Subscribe, TopicAction::All].into_iter().find(|it| word(*it) == name)
 }
 
-/// A rule, if the filter can be that of one.
+/// Creates a rule, or returns why `filter` is not valid in one.
 pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule, String> {
     let mut sample = String::new();
     for level in filter.split('/') {
@@ -75,24 +75,24 @@ pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule,
     }
 }
 
-/// The filter for [`new`] in which nothing of `filter` is a placeholder. Stored rules never have this form.
+/// Escapes `filter` for [`new`], so that no part of it is a placeholder. Stored rules never have this form.
 pub fn literal(filter: &str) -> String {
     filter.replace('{', "{{")
 }
 
-/// As [`parse`] reads it.
+/// Formats a rule in the syntax of [`parse`].
 pub fn text(rule: &TopicRule) -> String {
     format!("{} {} {}", if rule.allows { "allow" } else { "deny" }, word(rule.action), rule.filter)
 }
 
-/// Whether what they mean depends on alias or tags.
+/// Returns whether any rule depends on a terminal's alias or tags.
 pub fn need_attributes(rules: &[TopicRule]) -> bool {
     rules.iter().any(|rule| rule.filter.contains("{alias}") || rule.filter.contains("{tag:"))
 }
 
-/// The filters of a rule for one terminal: one for each value of the first tag in it that has several. A value that is
-/// missing, or would mean something in a filter, never widens what the terminal may do: a rule that allows is left out, and
-/// one that denies holds for any value. So it is with further tags that have several.
+/// Returns the filters of a rule for one terminal: one for each value of the rule's first tag that has several. A value
+/// that is missing or has a special meaning in filters never widens the permissions: an allow rule is omitted, and a
+/// deny rule applies to any value. Further tags with several values are treated the same way.
 pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     let mut tags = rule.filter.split('/').flat_map(pieces).filter_map(|piece| match piece {
         Ok(Piece::Tag(key)) => Some(key),
@@ -124,7 +124,7 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// A tag with several values, and the one that is meant.
+/// The key of a tag with several values, and the value being expanded.
 type Chosen<'a> = Option<(&'a str, &'a str)>;
 
 fn expand_with(
@@ -138,7 +138,7 @@ fn expand_with(
         match expand_level(level, subject, chosen, levels.is_empty() && !takes_dollar) {
             Some(level) => levels.push(level),
             None if rule.allows => return None,
-            // It may take up several levels.
+            // The value may span several levels.
             None if has_slash(level, subject) => {
                 levels.push("#".to_owned());
                 break;

@@ -9,12 +9,12 @@ use super::{
     packet::{ConnAckProperties, ProtocolVersion},
 };
 
-/// Bytes of the property Topic Alias.
+/// The encoded size of the Topic Alias property.
 pub const ALIAS_LEN: usize = 3;
 
-/// The user property of a PUBLISH that tells a terminal the push id, in decimal.
+/// The user property of a PUBLISH that carries the push id, in decimal.
 pub const PUSH_PROPERTY: &str = "carillon-push";
-/// The user property of a CONNECT that asks for it, if it is `1`.
+/// The user property of a CONNECT that, with the value `1`, requests push ids.
 pub const PUSH_PROPERTY_ASKED: &str = "carillon-push-id";
 /// The user property that carries a push's metadata in a PUBLISH. With the value `1`, it asks for metadata and recalls in
 /// a CONNECT, and grants them in a CONNACK.
@@ -22,26 +22,26 @@ pub const METADATA_PROPERTY: &str = "carillon-metadata";
 /// The metadata of a message that has none. Some clients would let a sender's property overwrite an empty string.
 pub const NO_METADATA: &str = "{}";
 
-/// What a PUBLISH of MQTT 5 has that is its terminal's own; empty before MQTT 5.
+/// The properties of an MQTT 5 PUBLISH that differ between terminals; empty before MQTT 5.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnProperties<'a> {
-    /// Of matching subscriptions.
+    /// The Subscription Identifiers of the matching subscriptions.
     pub subscription_ids: &'a [u32],
-    /// In the place of the topic, or beside it.
+    /// The Topic Alias, which replaces or accompanies the topic.
     pub alias: Option<Alias>,
-    /// Told to terminals that ask for it.
+    /// The push id, if the terminal has requested it.
     pub push: Option<PushId>,
     /// Whether [`NO_METADATA`] follows the push id.
     pub masks_metadata: bool,
 }
 
 impl OwnProperties<'_> {
-    /// Whether there are none.
+    /// Returns whether there are no such properties.
     pub fn is_empty(&self) -> bool {
         self.subscription_ids.is_empty() && self.alias.is_none() && self.push.is_none()
     }
 
-    /// Their bytes.
+    /// Returns the encoded size of these properties.
     #[inline]
     pub fn len(&self) -> usize {
         let push = |push: PushId| {
@@ -54,7 +54,7 @@ impl OwnProperties<'_> {
     }
 }
 
-/// Bytes of a PUBLISH, fixed header included.
+/// Returns the encoded size of a PUBLISH, including the fixed header.
 #[inline(always)]
 pub fn publish_len(
     message: &Message,
@@ -75,7 +75,7 @@ pub fn publish_len(
     1 + varint_len(remaining) + remaining
 }
 
-/// Bytes of the MQTT 5 properties that a PUBLISH has to any terminal, without their own length.
+/// Returns the encoded size of the MQTT 5 properties that are the same for every terminal, without the Property Length.
 #[inline]
 pub fn properties_len(message: &Message, has_expiry: bool) -> usize {
     let p = &message.properties;
@@ -88,13 +88,13 @@ pub fn properties_len(message: &Message, has_expiry: bool) -> usize {
         + p.user_properties.iter().map(|(key, value)| 5 + key.len() + value.len()).sum::<usize>()
 }
 
-/// Bytes of an MQTT 5 SUBACK or UNSUBACK for so many filters.
+/// Returns the encoded size of an MQTT 5 SUBACK or UNSUBACK for this many filters.
 pub fn codes_len(filters: usize) -> usize {
     let remaining = 3 + filters;
     1 + varint_len(remaining) + remaining
 }
 
-/// Bytes of an MQTT 5 CONNACK.
+/// Returns the encoded size of an MQTT 5 CONNACK.
 pub fn connack_len(p: &ConnAckProperties) -> usize {
     let flag = |flag: Option<bool>| usize::from(flag.is_some()) * 2;
     let two = |number: Option<u16>| usize::from(number.is_some()) * 3;
@@ -120,7 +120,7 @@ pub fn connack_len(p: &ConnAckProperties) -> usize {
     1 + varint_len(remaining) + remaining
 }
 
-/// Bytes of a variable byte integer.
+/// Returns the encoded size of a Variable Byte Integer.
 pub fn varint_len(value: usize) -> usize {
     match value {
         0..=127 => 1,

@@ -7,7 +7,7 @@ use cluster_proto::{Message, PushId, PushKind};
 use super::{Deliveries, Feed, Origin, PULL_BELOW, SHOWN_LEN_MAX, Waiting};
 use crate::mqtt::{action::MessageHandle, held::Matching};
 
-/// Bytes of [`Origin::Trailing`] messages in the queue; one may go beyond.
+/// The most bytes of [`Origin::Trailing`] messages in the queue; one message may exceed this.
 const TRAILING_LEN_MAX: usize = 512 * 1024;
 
 impl<M: MessageHandle> Waiting<M> {
@@ -94,7 +94,7 @@ impl<M: MessageHandle> Deliveries<M> {
     fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) -> Vec<String> {
         let mut trailing_len: usize = self.queue.iter().map(Waiting::trailing_len).sum();
         let behind = self.queue.to_mut().split_off(place);
-        // Each has its rank. A copy shares that of the value which it follows.
+        // The entries that the page passes, by rank. A copy has the rank of the value that it follows.
         let mut passed: Vec<(usize, Waiting<M>)> = Vec::new();
         // By topic, the rank of the last value, and whether it is written only after a later page.
         let mut values: BTreeMap<String, (usize, bool)> = BTreeMap::new();

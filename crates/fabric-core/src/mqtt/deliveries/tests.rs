@@ -176,7 +176,7 @@ fn who_is_behind_with_ordinary_pushes_takes_urgent_ones_as_they_are_dispatched()
 fn an_urgent_push_stays_behind_whatever_holds_a_place_of_the_window() {
     let mut deliveries = live();
     (1..=3).for_each(|id| deliveries.push_live(push(id)));
-    // Begun ahead of the first, which needs no recording.
+    // The second push has begun ahead of the first, which needs no recording.
     deliveries.queue.to_mut()[1].packet_id = Some(1);
     deliveries.push_live(urgent(4));
     assert_eq!(ids(&deliveries), [1, 2, 4, 3]);

@@ -13,14 +13,14 @@ use cluster_proto::{
 
 use crate::subscriptions::filter;
 
-/// What a report to this topic says; `None`: no such topic.
+/// Returns the kind of receipt that is reported on `topic`, if any.
 #[inline]
 pub(super) fn of_topic(topic: &str) -> Option<AppReceipt> {
     let name = topic.strip_prefix(filter::OWN_LEVEL)?.strip_prefix('/')?;
     AppReceipt::ALL.into_iter().find(|what| what.name() == name)
 }
 
-/// The pushes a payload names, at least one; `None`: it is not of that form, or names too many.
+/// Parses the pushes that a payload names. Returns `None` if it is malformed, or names none or too many.
 pub(super) fn names(payload: &[u8]) -> Option<Vec<PushName>> {
     let text = std::str::from_utf8(payload).ok()?;
     let mut names = Vec::new();

@@ -14,10 +14,10 @@ use crate::mqtt::{
     reason::{self, AuthRefusal, CloseCause, Denial, Reason},
 };
 
-/// The one Authentication Method we know: Authentication Data is a terminal credential.
+/// The only supported Authentication Method. Its Authentication Data is a terminal credential.
 pub const AUTH_METHOD: &str = "JWT";
 
-/// The credential of a CONNECT: the data of enhanced authentication, or the password.
+/// Takes the credential out of a CONNECT: the Authentication Data, or else the password.
 pub(super) fn credential(connect: &mut Connect) -> Result<Option<Bytes>, Reason> {
     let properties = &mut connect.properties;
     match properties.authentication_method.as_deref() {
@@ -32,12 +32,12 @@ pub(super) fn credential(connect: &mut Connect) -> Result<Option<Bytes>, Reason>
 }
 
 impl<M: MessageHandle> Session<M> {
-    /// The rules have changed. Nothing is delivered until [`Self::set_permissions`] says what they allow.
+    /// Suspends deliveries after a change of the rules, until [`Self::set_permissions`] is called.
     pub fn await_permissions(&mut self) {
         self.cx.awaits_permissions = true;
     }
 
-    /// The session loses the subscriptions that these permissions refuse.
+    /// Replaces the permissions, removes the subscriptions that they forbid, and resumes deliveries.
     pub fn set_permissions(&mut self, at: Moment, permissions: Permissions, out: &mut Vec<Action<M>>) {
         let Some(grant) = &mut self.cx.grant else { return };
         grant.permissions = permissions;
@@ -53,7 +53,7 @@ impl<M: MessageHandle> Session<M> {
         self.end_with(CloseCause::Unbound(UnbindReason::Revoked), Farewell::because(denial.text()), out);
     }
 
-    /// The answer to [`Action::Reauthenticate`].
+    /// Handles the response to [`Action::Reauthenticate`].
     pub fn handle_reauthenticated(
         &mut self,
         at: Moment,
@@ -87,7 +87,7 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// The answer to [`Action::RenewWill`].
+    /// Handles the response to [`Action::RenewWill`].
     pub fn handle_will_renewed(&mut self, out: &mut Vec<Action<M>>) {
         if let Some((_, live)) = self.live_mut().filter(|(_, live)| live.renewal == Renewal::Committing) {
             live.renewal = Renewal::None;
@@ -99,7 +99,7 @@ impl<M: MessageHandle> Session<M> {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// `None`: CONNECT had no will.
+    /// Returns whether the will may be published, or `None` if CONNECT had no will.
     fn will_right(&self, cx: &Context) -> Option<WillRight> {
         let grant = cx.will_topic.as_ref().and(cx.grant.as_ref())?;
         Some(match self.will {
@@ -114,7 +114,7 @@ impl<M: MessageHandle> Live<M> {
         auth: Auth,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        // [MQTT-4.12.0-7], [MQTT-4.12.1-1]: only with the method of CONNECT, and only this begins anything.
+        // Re-authentication must use the method of CONNECT and begin with 0x19 ([MQTT-4.12.0-7], [MQTT-4.12.1-1]).
         if !cx.enhanced || auth.reason != Reason::REAUTHENTICATE || self.renewal != Renewal::None {
             return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR));
         }
@@ -134,14 +134,14 @@ impl<M: MessageHandle> Live<M> {
 }
 
 impl Context {
-    /// The Reason String that says what has become of the credential. An anonymous client is told nothing.
+    /// Returns the Reason String for an invalid credential. An anonymous client gets none.
     pub(super) fn denial_text(&self, cause: CloseCause) -> Option<&'static str> {
         let has_proven = matches!(cause, CloseCause::Denied(_))
             || self.grant.as_ref().is_some_and(|grant| grant.credential_issued_at != 0);
         cause.denial().filter(|_| has_proven).map(Denial::text)
     }
 
-    /// The fresh credential takes the place of the old one; it has to be of the same terminal.
+    /// Replaces the grant with that of a new credential, which must be for the same terminal.
     fn renew(&mut self, at: Moment, grant: Grant) -> Result<(), CloseCause> {
         let same = self
             .grant

@@ -5,14 +5,14 @@ use cluster_proto::link::SubscriptionOptions;
 
 use crate::subscriptions::filter;
 
-/// What the subscriptions of a bridge are, which before MQTT 5 it cannot say: it wants nothing back that it brought, and
-/// retains what is retained here.
+/// Returns the options of a bridge's subscription, which it cannot request before MQTT 5: No Local, so that its own
+/// messages do not come back, and Retain As Published, so that it retains what is retained here.
 pub(super) fn options(asked: SubscriptionOptions, is_shared: bool) -> SubscriptionOptions {
     SubscriptionOptions { no_local: !is_shared, retain_as_published: true, ..asked }
 }
 
-/// Whether this is where a bridge says, by a PUBLISH and by its will, that it is connected. It does not stay if that is
-/// refused; but `$SYS` is Carillon's own. So it is taken, and reaches nobody.
+/// Returns whether a bridge reports its connection state on this topic, by PUBLISH and by its will. A bridge does not
+/// stay connected if that is refused, but `$SYS` is reserved, so the message is accepted and discarded.
 pub(super) fn is_notice(topic: &str) -> bool {
     filter::is_sys_topic(topic) && filter::matches(topic, "$SYS/broker/connection/+/state")
 }

@@ -10,9 +10,9 @@ use crate::mqtt::{
     size::connack_len,
 };
 
-/// A terminal that takes at least so much is told what it could take for granted, too.
+/// The Maximum Packet Size from which CONNACK also has nonessential properties, such as those that restate defaults.
 const ROOMY: u32 = 256;
-/// A CONNACK of MQTT 5 without properties.
+/// The size of an MQTT 5 CONNACK without properties.
 const REFUSAL_LEN: u32 = 5;
 
 impl<M: MessageHandle> Session<M> {
@@ -26,7 +26,7 @@ impl<M: MessageHandle> Session<M> {
         if self.cx.version.is_v5() && packet_len_max < REFUSAL_LEN {
             return; // [MQTT-3.1.2-24]: it is closed without a word
         }
-        // [MQTT-3.2.2-19]: nothing that makes the packet larger than the terminal takes. 8 bytes hold everything else.
+        // Omit properties that would exceed the Maximum Packet Size ([MQTT-3.2.2-19]). The rest fits in 8 bytes.
         let len = 8 + farewell.reference.map_or(0, |reference| 3 + reference.len());
         let referred = self.cx.version.is_v5() && len <= packet_len_max as usize;
         let properties = ConnAckProperties {
@@ -40,20 +40,20 @@ impl<M: MessageHandle> Session<M> {
 }
 
 impl Context {
-    /// What is agreed on, in seconds; 0: none.
+    /// Returns the Keep Alive in effect, in seconds; 0 disables it.
     pub(super) fn keep_alive_s(&self, asked: u16) -> u16 {
         let max = self.config.keep_alive_s_max;
         let too_long = max > 0 && (asked == 0 || asked > max);
         if too_long && self.version.is_v5() { max } else { asked }
     }
 
-    /// `None`: it would be larger than the terminal takes ([MQTT-3.1.2-24]).
+    /// Builds a successful CONNACK. Returns `None` if it would exceed the Maximum Packet Size ([MQTT-3.1.2-24]).
     pub(super) fn connack(&self, opening: &Opening, bound: &Bound, keep_alive_s: u16) -> Option<ConnAck> {
         let mut properties = ConnAckProperties::default();
         if self.version.is_v5() {
             properties = self.connack_properties(opening, bound, keep_alive_s);
             if connack_len(&properties) > opening.packet_len_max as usize {
-                // All that the terminal can do without.
+                // Omit the properties that the terminal can do without.
                 properties.topic_alias_maximum = None;
                 properties.response_information = None;
                 properties.grants_metadata = false;
@@ -62,7 +62,7 @@ impl Context {
                 return None;
             }
         }
-        // In 3.1 the byte is reserved.
+        // MQTT 3.1 has no Session Present flag: the byte is reserved.
         let session_present = bound.session_present && self.version != ProtocolVersion::V31;
         Some(ConnAck { session_present, reason: Reason::SUCCESS, properties })
     }
@@ -78,7 +78,7 @@ impl Context {
         ConnAckProperties {
             session_expiry_s: changed_expiry.then_some(bound.session_expiry_s),
             receive_maximum: Some(config.receive_maximum),
-            // Absent: 2.
+            // An absent Maximum QoS means 2.
             maximum_qos: None,
             retain_available: available,
             packet_len_max: Some(opening.announced_len_max),

@@ -19,18 +19,18 @@ use crate::mqtt::{
 /// and must then commit that edge's end.
 const PROLONGATIONS_MAX: u8 = 3;
 
-/// What CONNECT asked for, until it is answered.
+/// The parameters of a CONNECT, kept until CONNACK is sent.
 #[derive(Debug)]
 pub(super) struct Opening {
     pub(super) deadline_ms: EdgeMs,
     prolongations: u8,
-    /// `None`: it was empty, and the edge gives one.
+    /// The client id, or `None` if it was empty and the edge assigns one.
     pub(super) client_id: Option<TerminalId>,
     clean_start: bool,
     will: Option<Box<Will>>,
-    /// As asked, for CONNACK to tell the difference.
+    /// The requested Session Expiry Interval. CONNACK states the granted one if that differs.
     pub(super) session_expiry_s_asked: u32,
-    /// At most the configured maximum.
+    /// The requested Session Expiry Interval, limited to the configured maximum.
     pub(super) session_expiry_s: u32,
     pub(super) keep_alive_s_asked: u16,
     receive_maximum: u16,
@@ -60,7 +60,7 @@ impl<M: MessageHandle> Session<M> {
                 self.stage = Stage::Authenticating(Box::new(opening));
                 out.push(Action::Authenticate(Box::new(credentials)));
             }
-            // Before MQTT 5 no return code says what is wrong with the packet itself: it is closed without ([MQTT-3.2.2-6]).
+            // Before MQTT 5 no return code describes an invalid packet, so close without CONNACK ([MQTT-3.2.2-6]).
             Err(reason) if !self.cx.version.is_v5() && reason.is_about_the_packet() => {
                 self.end(CloseCause::Peer(reason), out);
             }
@@ -95,7 +95,7 @@ impl<M: MessageHandle> Session<M> {
         Ok((opening, Credentials { client_id, assigned_id, user_name: connect.user_name, password }))
     }
 
-    /// The answer to [`Action::Authenticate`].
+    /// Handles the response to [`Action::Authenticate`].
     pub fn handle_authenticated(
         &mut self,
         at: Moment,
@@ -176,8 +176,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// The answer to [`Action::Bind`]: CONNACK, and what follows from it. The pushes are those of [`Bound::outbound`], in
-    /// the same order; one without a message is waited for, like any other.
+    /// Handles the response to [`Action::Bind`]: sends CONNACK and resumes the session. The pushes are those of
+    /// [`Bound::outbound`], in the same order. One without a message waits for `handle_payload`, like any other.
     pub fn handle_bound(
         &mut self,
         at: Moment,
@@ -225,12 +225,12 @@ impl<M: MessageHandle> Session<M> {
         self.stage = Stage::Live(live);
     }
 
-    /// CONNECT itself was malformed, or not a CONNECT.
+    /// Closes a connection whose first packet is malformed, with a CONNACK if the version allows one.
     pub(super) fn refuse_first_packet(&mut self, malformed: Malformed, out: &mut Vec<Action<M>>) {
         let answered = match malformed.version {
             Some(version) => {
                 self.cx.version = version;
-                // 3.1.1 answers nothing but an unsupported version ([MQTT-3.1.2-2], [MQTT-3.1.4-1]).
+                // MQTT 3.1.1 sends CONNACK only for an unsupported version ([MQTT-3.1.2-2], [MQTT-3.1.4-1]).
                 version.is_v5() || malformed.reason == Reason::UNSUPPORTED_VERSION
             }
             None => false,
@@ -241,7 +241,7 @@ impl<M: MessageHandle> Session<M> {
         self.end(CloseCause::Peer(malformed.reason), out);
     }
 
-    /// CONNACK with an error, and the end.
+    /// Sends a CONNACK with an error, and closes the connection.
     fn refuse(
         &mut self,
         reason: Reason,
@@ -250,7 +250,7 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let session_expiry_s = match std::mem::replace(&mut self.stage, Stage::Closed) {
-            // Refused here, and perhaps bound already: the session then outlives the connection as it asked.
+            // The leader may have bound the terminal already, so the session keeps the requested expiry.
             Stage::Authenticating(opening) | Stage::Binding(opening) => opening.session_expiry_s,
             _ => 0,
         };
@@ -259,7 +259,7 @@ impl<M: MessageHandle> Session<M> {
     }
 }
 
-/// `None`: the edge gives an id.
+/// Validates the client id. Returns `None` if the edge has to assign one.
 fn client_id(connect: &Connect) -> Result<Option<TerminalId>, Reason> {
     if !connect.client_id.is_empty() {
         return TerminalId::new(connect.client_id.as_str())
@@ -268,7 +268,7 @@ fn client_id(connect: &Connect) -> Result<Option<TerminalId>, Reason> {
     }
     match connect.version {
         ProtocolVersion::V5 => Ok(None),
-        // [MQTT-3.1.3-7], [MQTT-3.1.3-8] of 3.1.1: without an id only with Clean Session.
+        // MQTT 3.1.1 allows an empty id only with Clean Session ([MQTT-3.1.3-7], [MQTT-3.1.3-8]).
         ProtocolVersion::V311 if connect.clean_start => Ok(None),
         ProtocolVersion::V311 | ProtocolVersion::V31 => Err(Reason::CLIENT_ID_NOT_VALID),
     }

@@ -20,8 +20,8 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
-    /// A push was dispatched. Skipped if the terminal is not live: it will find it in what it is owed. One for a
-    /// share is then returned to the leader.
+    /// Handles a dispatched push. A terminal that is not live skips it, and pulls it later. A share's push that cannot
+    /// be queued is returned to the leader.
     pub fn handle_push(&mut self, at: Moment, queued: Queued<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let Some(shared) = queued.shared else { return live.take_pushes(cx, at, iter::once(queued), out) };
@@ -44,7 +44,7 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// The answer to [`Action::Pull`], in dispatch order; `is_live`: nothing lies between it and the next push.
+    /// Handles the response to [`Action::Pull`], in dispatch order. `is_live` means that no further push is owed.
     pub fn handle_owed(
         &mut self,
         at: Moment,
@@ -58,8 +58,8 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// The message of a push that was queued without it; `None`: it is gone, and nothing is owed any more. A large message
-    /// that is not the next to be written is asked for again by [`Action::FetchPayload`].
+    /// Supplies the message of a push that was queued without it; `None` means that the push is gone and not owed. A
+    /// large message that is not the next to be written is requested again by [`Action::FetchPayload`].
     pub fn handle_payload(&mut self, at: Moment, push: PushId, message: Option<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let large = message.as_ref().map(M::message).filter(|message| message.is_large());
@@ -70,7 +70,7 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// The terminal was registered, and from now on gets the pushes for this number.
+    /// Gives a newly registered terminal its number, and starts to pull its pushes.
     pub fn handle_registered(&mut self, at: Moment, no: TerminalNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.no.is_none()) else { return };
         live.no = Some(no);
@@ -78,7 +78,7 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// There is room in the connection again, or a lease.
+    /// Resumes writing when the connection has room again, or the edge has a lease again.
     pub fn handle_writable(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         live.flush(cx, at, out);
@@ -93,10 +93,10 @@ impl<M: MessageHandle> Session<M> {
         live.ask_retained(out);
     }
 
-    /// The leader wants a push back, of the terminal's own or of a share. Answered by a receipt:
-    /// NotWritten at once (also for one that never came here or was not written because it had expired), or what
-    /// became of it, when that is known. The leader asks until it has an answer; a push that is still unacknowledged after
-    /// [`WITHDRAWN_ACK_WAIT_S`] is answered with Sent.
+    /// Withdraws a push of the terminal or of a share, at the leader's request. If the push was not written, including
+    /// one that never arrived or has expired, the receipt `NotWritten` follows at once. Otherwise its outcome follows
+    /// when known. The leader repeats the request until it has a receipt, and a push that is still unacknowledged after
+    /// [`WITHDRAWN_ACK_WAIT_S`] is reported as `Sent`.
     pub fn withdraw(
         &mut self,
         at: Moment,
@@ -121,7 +121,7 @@ impl<M: MessageHandle> Session<M> {
             return; // only pushes are asked for
         }
         live.withdraw(at.ms, push, share, assignment, out);
-        // It may have held up what was queued behind it.
+        // The push may have blocked the queue.
         live.flush(cx, at, out);
     }
 
@@ -142,7 +142,7 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// The link to the leader is gone: no pull will be answered, no push comes.
+    /// Handles the loss of the link to the leader: an outstanding pull gets no response, and no pushes arrive.
     pub fn link_lost(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.deliveries.link_lost();
@@ -162,8 +162,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// There is a leader again, and Resume has told it where this session stands. A pull that seems to be under way was
-    /// asked for when there was no link (a session bound by the last word of the old one): nobody will answer it.
+    /// Restarts deliveries after the edge's resume has reported this session to the leader. A pull that seems
+    /// outstanding is repeated: it was issued without a link, by a session that the old link's last response bound.
     pub fn link_ready(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         live.is_link_lost = false;
@@ -173,12 +173,12 @@ impl<M: MessageHandle> Session<M> {
         if let Some(asks) = &mut live.asks {
             asks.restart();
         }
-        // Nothing else may come that has what is queued written.
+        // No other input may arrive to flush the queue.
         live.flush(cx, at, out);
     }
 
-    /// Shows a message without status, once, at QoS 0: the caller's index says that a subscription matches. `own`: this
-    /// terminal published it.
+    /// Delivers a message without status, once and with QoS 0. The caller's index must have found a matching
+    /// subscription. `own` means that this terminal published the message.
     pub fn show<'a>(
         &mut self,
         at: Moment,
@@ -218,8 +218,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Whether a message without status that follows the push `after` needs [`Self::show_later`]. A retained one waits for
-    /// room, because it may be the last value of its topic.
+    /// Returns whether a message without status that follows the push `after` needs [`Self::show_later`]. A retained
+    /// one waits for room, because it may be the last value of its topic.
     pub fn holds_back(&self, at: Moment, message: &Message, after: PushId) -> bool {
         self.live().is_some_and(|live| {
             (message.retain && at.room == 0)
@@ -229,7 +229,7 @@ impl<M: MessageHandle> Session<M> {
         })
     }
 
-    /// As [`Self::show`], behind the pushes that it follows. What does not fit is reported by [`Action::Dropped`].
+    /// Like [`Self::show`], but queues the message behind the pushes that it follows, or emits [`Action::Dropped`].
     pub fn show_later(
         &mut self,
         at: Moment,
@@ -252,7 +252,7 @@ impl<M: MessageHandle> Session<M> {
                 order.is_set() && live.is_subscribing_to(&message.message().topic)
             }
         };
-        // Like a retained message, it has no receipt.
+        // The id of a retained message ensures that no receipt is sent.
         let position = if is_early { order.position.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = blocks_of(message.message().size());
@@ -276,7 +276,7 @@ impl<M: MessageHandle> Session<M> {
 
 impl<M: MessageHandle> Live<M> {
     fn take_payload(&mut self, push: PushId, message: Option<&M>, out: &mut Vec<Action<M>>) {
-        // The terminal's own, and one for each share it is a member of.
+        // The push may be queued once for the terminal itself, and once for each of its shares.
         while let Some(waiting) = self.deliveries.waiting_for(push) {
             let packet_id = waiting.packet_id;
             let share = waiting.share();
@@ -285,7 +285,7 @@ impl<M: MessageHandle> Live<M> {
                     waiting.queued.message = Some(message.clone());
                 }
                 Some(message) => {
-                    // Its QoS is known now; put into its place again with it.
+                    // The effective QoS can be determined now, so rebuild the entry in place.
                     let queued = Queued { message: Some(message.clone()), ..waiting.queued.clone() };
                     let decided = self.waiting(queued);
                     if let Some(waiting) = self.deliveries.waiting_for(push) {
@@ -326,11 +326,11 @@ impl<M: MessageHandle> Live<M> {
             Phase::Sent => {
                 let now_s = (now_ms.0 / 1_000) as u32;
                 if now_s.wrapping_sub(*entry.withdrawn_at_s.get_or_insert(now_s)) >= WITHDRAWN_ACK_WAIT_S {
-                    // It keeps its packet id, so a late acknowledgement still makes it delivered.
+                    // The push keeps its packet id, so a late acknowledgement still makes it delivered.
                     push_receipt(push, share, Outcome::Sent, out);
                 }
             }
-            // Delivered is on its way.
+            // The terminal has acknowledged the push, so its receipt has been emitted.
             Phase::Receive(_) | Phase::PubRelSent => {}
             Phase::Begin(_) | Phase::Ready => {
                 let packet_id = entry.packet_id;
@@ -338,7 +338,7 @@ impl<M: MessageHandle> Live<M> {
                 self.deliveries.unqueue(push, share);
                 self.end_exchange(packet_id, out);
                 if resumed {
-                    // An earlier connection wrote it, and it is not sent again.
+                    // An earlier connection may have written the push, and it is not sent again.
                     push_receipt(push, share, Outcome::Sent, out);
                 } else {
                     not_written(out);

@@ -32,7 +32,7 @@ impl Adding {
         out.extend(self.announced().map(Action::SubscribingEnded));
     }
 
-    /// The leader chooses the members of shares.
+    /// Returns the announced filters. Shared ones are omitted, because the leader chooses the members of shares.
     fn announced(&self) -> impl Iterator<Item = Box<str>> {
         let is_plain = |filter: &str| matches!(validate_filter(filter), Ok(Filter::Plain(_)));
         self.filters.iter().filter(move |filter| self.is_announced && is_plain(filter)).cloned()
@@ -44,7 +44,7 @@ impl<M: MessageHandle> Live<M> {
         self.sequence.is_supported && self.pending.iter().any(|pending| pending.matches(topic))
     }
 
-    /// A request is answered, and has taken effect after the push `committed`, if at all.
+    /// Keeps or drops the messages that waited for `answered`, which took effect after the push `committed`, if at all.
     pub(super) fn decide_early(
         &mut self,
         answered: &Pending,
@@ -77,7 +77,7 @@ impl<M: MessageHandle> Live<M> {
                     dropped += 1;
                     return None;
                 }
-                // It is shown although a replicated subscription matches by now.
+                // Deliver the message even though a replicated subscription may match by now.
                 Matching::BestEffort if !is_early => *matching = Matching::Any,
                 _ => {}
             }

@@ -26,7 +26,7 @@ impl<M: MessageHandle> Session<M> {
         self.end_if_err(result, out);
     }
 
-    /// The answer to [`Action::Step`] or [`Action::AwaitReceipts`] with this request: it is fsynced on a majority.
+    /// Handles the response to [`Action::Step`] or [`Action::AwaitReceipts`], which a quorum has now fsynced.
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let abandoning = &mut live.deliveries.window.abandoning;
@@ -45,7 +45,7 @@ impl<M: MessageHandle> Session<M> {
 impl<M: MessageHandle> Live<M> {
     pub(super) fn handle_puback(&mut self, ack: Ack, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         match self.answered(ack.packet_id) {
-            // An unknown id is of an earlier connection of this terminal, or a repetition.
+            // An unknown id belongs to an earlier connection, or the PUBACK is a duplicate.
             None => return Ok(()),
             Some(entry) if entry.qos != Qos::AtLeastOnce => {
                 return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR));
@@ -72,7 +72,7 @@ impl<M: MessageHandle> Live<M> {
         let packet_id = ack.packet_id;
         let Some(entry) = self.answered(packet_id) else {
             if !ack.reason.is_error() {
-                // Of an exchange that is over. The terminal still waits for the end of it.
+                // The exchange has ended here, but the terminal still waits for PUBREL.
                 let reason = Reason::PACKET_ID_NOT_FOUND;
                 out.push(Action::Send(Packet::PubRel(Ack { packet_id, reason })));
             }
@@ -98,16 +98,16 @@ impl<M: MessageHandle> Live<M> {
                 Ok(())
             }
             Phase::PubRelSent => {
-                // A repetition: PUBREL was lost with nothing but patience ([MQTT-4.3.3-4]).
+                // A repeated PUBREC gets another PUBREL ([MQTT-4.3.3-4]).
                 out.push(pubrel(packet_id));
                 Ok(())
             }
-            // PUBREL is on its way.
+            // PUBREL follows once the first PUBREC is committed.
             _ => Ok(()),
         }
     }
 
-    /// PUBREC came: PUBREL follows, once that is recorded where the session outlives its connection.
+    /// Continues an exchange after PUBREC by sending PUBREL. A persistent session commits the step first.
     pub(super) fn receive(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         let recorded = self.is_recorded();
         let Some(entry) = self.deliveries.window.get_mut(packet_id) else { return };
@@ -131,7 +131,7 @@ impl<M: MessageHandle> Live<M> {
         match self.answered(ack.packet_id).map(|entry| entry.phase) {
             None => return Ok(()),
             Some(Phase::PubRelSent) => {}
-            // PUBCOMP answers PUBREL, and there was none.
+            // PUBCOMP is valid only after PUBREL.
             Some(_) => return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
         }
         self.give_up(ack.packet_id, out);
@@ -139,14 +139,14 @@ impl<M: MessageHandle> Live<M> {
         Ok(())
     }
 
-    /// The delivery a packet id stands for, as far as the terminal knows of it.
+    /// Returns the delivery with this packet id, unless this connection has yet to write its PUBLISH.
     fn answered(&self, packet_id: u16) -> Option<InFlight> {
         let entry = self.deliveries.window.get(packet_id)?;
         let known = !matches!(entry.phase, Phase::Begin(_) | Phase::Ready);
         known.then_some(*entry)
     }
 
-    /// The packet id is free; a Begin that follows is in order behind this.
+    /// Frees a packet id, and records the end of a persistent session's QoS 2 exchange ahead of any later `Begin`.
     pub(super) fn give_up(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         let recorded = self.is_recorded();
         let Some(entry) = self.deliveries.window.remove(packet_id) else { return };
@@ -159,9 +159,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// The payload of a delivery that an earlier connection began is gone, or nobody wants it any more: the exchange is
-    /// ended without it, as if PUBREC had come. After PUBREL the terminal would take a repeated PUBLISH for a new message,
-    /// so that is recorded first.
+    /// Ends an exchange whose message is gone or unwanted. A resumed QoS 2 exchange continues as if PUBREC had arrived.
+    /// That step is recorded first, because after PUBREL the terminal would take a repeated PUBLISH for a new message.
     pub(super) fn end_exchange(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         match self.deliveries.window.get(packet_id) {
             Some(entry) if entry.qos == Qos::ExactlyOnce && entry.resumed => self.receive(packet_id, out),

@@ -1,4 +1,4 @@
-//! What an MQTT 5 terminal has asked to learn about its pushes, and what keeps senders from forging that.
+//! The push ids and metadata that an MQTT 5 terminal can request, and their protection against forgery by senders.
 
 use cluster_proto::{Message, PushId};
 
@@ -10,7 +10,7 @@ use crate::{
     subscriptions::filter,
 };
 
-/// Each includes the one before it.
+/// The extras that a terminal receives. Each variant includes the one before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Extras {
     None,

@@ -16,9 +16,9 @@ use crate::mqtt::{
     size::{OwnProperties, publish_len},
 };
 
-/// A PUBLISH without status, or with everything decided.
+/// A PUBLISH whose QoS and subscription options are decided.
 pub(super) struct Outgoing<M> {
-    /// What it tells the terminal, if that asks; `None`: it is no push, or has no status.
+    /// The push id, for a terminal that has requested it; `None` for a retained message or one without status.
     pub(super) push: Option<PushId>,
     pub(super) message: M,
     pub(super) qos: Qos,
@@ -27,11 +27,11 @@ pub(super) struct Outgoing<M> {
     pub(super) view: View,
 }
 
-/// It is larger than the terminal takes ([MQTT-3.1.2-24]).
+/// The PUBLISH exceeds the terminal's Maximum Packet Size ([MQTT-3.1.2-24]).
 pub(super) struct TooLarge;
 
 impl<M: MessageHandle> Live<M> {
-    /// Whether the next in the queue could be written, given room.
+    /// Returns whether the front of the queue could be written if the connection had room.
     pub(super) fn has_waiting(&self) -> bool {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
@@ -58,7 +58,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Hands out what is queued, in order, as far as window and room go. Bounded by the queue.
+    /// Writes queued deliveries in order while the window and `at.room` allow, then requests any pages that are due.
     #[inline]
     pub(super) fn flush(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         if !self.deliveries.queue.is_empty() {
@@ -110,7 +110,7 @@ impl<M: MessageHandle> Live<M> {
             room = room.saturating_sub(self.write(cx, at, waiting, out));
             self.drop_front(cx, at, out);
         }
-        // What was given up made room.
+        // Dropped deliveries may have made room in the window.
         self.begin_ahead(cx, at, out);
         if let Some(push) = self.deliveries.next_fetch() {
             out.push(Action::FetchPayload(push));
@@ -131,8 +131,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Gets the QoS 2 deliveries recorded that the window takes in their turn, ahead of writing them, so that commits
-    /// overlap. Those of QoS 1 in front of them keep their place in the window. Any other push in front of them is
+    /// Starts to record the QoS 2 deliveries that fit the window, before their turn to be written, so that their
+    /// commits overlap. QoS 1 deliveries ahead of them keep their slots in the window. Any other push ahead of them is
     /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12). No push is begun behind an
     /// unrecorded retained message either, because the next connection would resume it before it fetches that message.
     #[inline]
@@ -203,8 +203,8 @@ impl<M: MessageHandle> Live<M> {
         deliveries.unbegun = false;
     }
 
-    /// What has expired is not written: the leader settles it, who finds it not in flight or withdraws it (I3). Nor is
-    /// what was never begun, because it is too large.
+    /// Drops expired entries from the front of the queue (I3); the leader settles expired pushes. Also drops QoS 2
+    /// deliveries that were never begun because they are too large.
     pub(super) fn drop_front(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         while let Some(next) = self.deliveries.queue.front() {
             let unbegun = next.qos == Qos::ExactlyOnce && next.packet_id.is_none() && self.is_recorded();
@@ -234,7 +234,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Writes one delivery; says how many bytes it took.
+    /// Writes one delivery, and returns its size in bytes, or 0 if nothing was written.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
         if (cx.sends_copies() || (waiting.origin == Origin::Resumed && self.is_copy(waiting.packet_id)))
             && let Some(len) = self.write_copy(cx, at, &waiting, out)
@@ -278,7 +278,7 @@ impl<M: MessageHandle> Live<M> {
                 0
             }
             Err(reason) => {
-                // Another member may have a share's message, unless this one may have got it with QoS 2 before.
+                // A share's forbidden push goes to another member, unless this one may already have received it.
                 let is_resumed =
                     recorded && self.deliveries.window.get_mut(given).is_some_and(|entry| entry.resumed);
                 let returned = shared.filter(|_| is_refused && !is_resumed).map(Shared::returned);
@@ -287,7 +287,7 @@ impl<M: MessageHandle> Live<M> {
                 } else if given != 0 {
                     self.deliveries.window.remove(given);
                 }
-                // [MQTT-3.1.2-25]: treated as if it were sent.
+                // The message is discarded as if it had been sent ([MQTT-3.1.2-25]).
                 match share {
                     None => self.skip(cx, (push, kind), reason, at.ms, out),
                     Some(_) => push_receipt(push, share, returned.unwrap_or(Outcome::Dropped(reason)), out),
@@ -297,7 +297,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// `None`: it has no status, and its subscription is gone.
+    /// Returns the view of a queued message, or `None` if it has no status and its subscription is gone.
     fn view(
         &mut self,
         message: &Message,
@@ -318,7 +318,7 @@ impl<M: MessageHandle> Live<M> {
             Origin::Shown { own, matching, .. } => {
                 self.subscriptions.view_of_shown(message, self.no, own, matching)?
             }
-            // A retained message that goes on: as a retained one ([MQTT-3.3.1-8]).
+            // A resumed retained message keeps its RETAIN flag ([MQTT-3.3.1-8]).
             Origin::Resumed if push.is_retained() => {
                 View { retain: true, ..self.subscriptions.view_of_push(message, self.no, shared) }
             }
@@ -326,7 +326,7 @@ impl<M: MessageHandle> Live<M> {
         })
     }
 
-    /// The last step of every PUBLISH: its length, its alias, its expiry.
+    /// Completes a PUBLISH with its alias and expiry, and returns it with its size. Every delivery passes through here.
     #[inline(always)]
     pub(super) fn delivery<H: Borrow<M>>(
         &mut self,
@@ -370,11 +370,11 @@ impl<M: MessageHandle> Live<M> {
         ))
     }
 
-    /// Puts something into the queue, its effective QoS decided if its message is here.
+    /// Creates the queue entry for a push, with its effective QoS if its message has arrived.
     #[inline]
     pub(super) fn waiting(&self, queued: Queued<M>) -> Waiting<M> {
         let qos = self.qos_of(&queued);
-        // Begun anew it was never sent: QoS 2 is recorded first, and so is sent again with its own packet id only.
+        // A persistent session records QoS 2 before writing it, so a push that is not resumed was never sent.
         let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_recorded());
         let metadata = match self.extras.metadata_of(queued.head.id()) {
             Metadata::Missing if queued.message.as_ref().is_some_and(M::has_metadata) => Metadata::Ready,
@@ -390,22 +390,22 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Every path to the terminal asks this: a subscription may be older than the present rules or credential.
-/// `marked`: see [`Queued::marked`].
+/// Returns whether the permissions forbid a message. Every path to the terminal checks this, because a subscription may
+/// be older than the current rules or credential. For `marked`, see [`Queued::marked`].
 #[inline]
 pub(super) fn is_ruled_out(cx: &Context, message: &Message, marked: bool) -> bool {
     (message.kind == PushKind::Topic || marked)
         && cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_receive(&message.topic))
 }
 
-/// The length of a PUBLISH without identifiers and alias: if that is too large, it need not be begun.
+/// Returns the size of a PUBLISH without identifiers and alias. If that is too large, its exchange is not begun.
 pub(super) fn len_min<M: MessageHandle>(cx: &Context, message: &M, waiting: &Waiting<M>) -> usize {
     let has_expiry = waiting.queued.head.expires_at_ms() != EdgeMs::NEVER && message.message().tells_expiry;
     publish_len(message.message(), cx.version, waiting.qos, has_expiry, OwnProperties::default())
 }
 
-/// Message Expiry Interval: what remains, rounded up, so that it is not 0 while it lasts; nor for a QoS 2 exchange that
-/// goes on.
+/// Returns the remaining Message Expiry Interval, rounded up. It is at least 1, even for a QoS 2 exchange that
+/// continues after its expiry.
 fn remaining_s(at: Moment, expires_at_ms: Option<EdgeMs>) -> Option<u32> {
     let remaining_ms = expires_at_ms?.ms_since(at.ms);
     Some(u32::try_from(remaining_ms.div_ceil(1_000)).unwrap_or(u32::MAX).max(1))

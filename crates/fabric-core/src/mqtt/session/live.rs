@@ -25,18 +25,18 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// Messages for the log that are read from a connection that is about to be closed: half of what its edge may have uncommitted.
+/// The most uncommitted messages read from a connection that is about to be closed: half of its edge's limit.
 const LAST_MESSAGES_MAX: usize = 32 * 1024;
-/// Of those, with QoS 1 or 2: each is compared with all before it. The rest is never acknowledged.
+/// The most of those with QoS 1 or 2, because each is compared with all before it. Further ones are never acknowledged.
 const LAST_EXCHANGES_MAX: u16 = 4_096;
 
-/// A session whose CONNACK was sent. An idle one holds no heap memory but its subscriptions.
+/// A session whose CONNACK was sent. An idle one holds no heap memory except for its subscriptions.
 #[derive(Debug)]
 pub(super) struct Live<M> {
     pub(super) no: Option<TerminalNo>,
     pub(super) session: Option<SessionId>,
     pub(super) session_expiry_s: u32,
-    /// It was 0 in CONNECT: then DISCONNECT may not change it.
+    /// Whether the Session Expiry Interval was 0 at CONNECT, so that DISCONNECT may not raise it.
     expiry_was_zero: bool,
     /// The session is persistent, and the tables may still have a forbidden subscription that was removed here. Every
     /// UNSUBSCRIBE is then committed.
@@ -50,16 +50,16 @@ pub(super) struct Live<M> {
     pub(super) skipped: Option<Box<Skipped>>,
     pub(super) inbound: Inbound,
     pub(super) subscriptions: Subscriptions,
-    /// Waiting for the leader; at most [`REQUESTS_MAX`].
+    /// The SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; at most [`REQUESTS_MAX`].
     pub(super) pending: LazyDeque<Pending>,
-    /// Nothing is read behind it.
+    /// The deferred packet. Nothing is read while there is one.
     pub(super) put_off: Option<Box<PutOff>>,
     /// See [`super::Session::hurry`].
     pub(super) hurries: bool,
     pub(super) sequence: Sequence,
-    /// Retained messages that are still to come.
+    /// The retained messages that are still to be requested.
     pub(super) asks: Option<Box<Asks>>,
-    /// The cluster has a record of some, which this connection has to replace.
+    /// Whether the cluster has a record of outstanding retained messages, which this connection has to replace.
     pub(super) has_resumed_retained: bool,
     /// No retained messages can be fetched, so live ones do not wait for them.
     pub(super) is_link_lost: bool,
@@ -68,7 +68,7 @@ pub(super) struct Live<M> {
     /// Whether the first best-effort subscription is confirmed; `None` before there is one.
     pub(super) is_first_confirmed: Option<bool>,
     pub(super) aliases: Option<Box<Aliases>>,
-    /// How many topic aliases we may give.
+    /// The most topic aliases that the edge may assign.
     pub(super) alias_maximum: u16,
     pub(super) extras: Extras,
     pub(super) renewal: Renewal,
@@ -85,17 +85,17 @@ pub(super) struct Skipped {
     pub(super) delays_pull: bool,
 }
 
-/// How far the answer to an AUTH packet is.
+/// The progress of a re-authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Renewal {
     None,
-    /// Its credential is being checked.
+    /// The new credential is being checked.
     Checking,
     /// The new rights of the will are being committed.
     Committing,
 }
 
-/// Numbers requests.
+/// The counter that numbers a session's requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Requests(u32);
 
@@ -149,7 +149,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Whether exchanges have to be committed step by step: the session outlives its connection.
+    /// Returns whether the session is persistent, so that each step of a QoS 2 exchange has to be committed.
     pub(super) fn is_recorded(&self) -> bool {
         self.session_expiry_s > 0 && self.session.is_some() && self.no.is_some()
     }
@@ -166,7 +166,7 @@ impl<M: MessageHandle> Live<M> {
 
     pub(super) fn deadline(&self, cx: &Context) -> Option<EdgeMs> {
         let expires = cx.grant.as_ref().and_then(|grant| grant.expires_at_ms);
-        // While we do not read, silence is not the terminal's.
+        // Keep Alive does not apply while the edge is not reading.
         let silence = self.keep_alive.deadline().filter(|_| self.may_read(cx));
         expires.into_iter().chain(silence).min()
     }
@@ -188,7 +188,7 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(), CloseCause> {
         self.keep_alive.heard(at.ms);
         match packet {
-            // The shell has read on though it may not.
+            // The caller has ignored `may_read`.
             Packet::Publish(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.put_off.is_some() => {
                 Err(CloseCause::Peer(Reason::QUOTA_EXCEEDED))
             }
@@ -205,7 +205,7 @@ impl<M: MessageHandle> Live<M> {
             }
             Packet::Disconnect(disconnect) => Err(self.handle_disconnect(cx, &disconnect)),
             Packet::Auth(auth) => self.handle_auth(cx, *auth, out),
-            // [MQTT-3.1.0-2]: CONNECT comes once. The others only we send.
+            // CONNECT is allowed only once ([MQTT-3.1.0-2]), and only a server sends the other packets.
             Packet::Connect(_)
             | Packet::ConnAck(_)
             | Packet::SubAck(_)
@@ -216,7 +216,7 @@ impl<M: MessageHandle> Live<M> {
 
     fn handle_disconnect(&mut self, cx: &Context, disconnect: &Disconnect) -> CloseCause {
         match disconnect.session_expiry_s {
-            // Section 3.14.2.2.2: an expiry of 0 cannot be raised at the end.
+            // DISCONNECT may not raise a Session Expiry Interval of 0 (section 3.14.2.2.2).
             Some(expiry_s) if expiry_s > 0 && self.expiry_was_zero => {
                 return CloseCause::Peer(Reason::PROTOCOL_ERROR);
             }
@@ -224,13 +224,13 @@ impl<M: MessageHandle> Live<M> {
             None => {}
         }
         if disconnect.reason == Reason::SUCCESS {
-            // [MQTT-3.14.4-3]; every other reason leaves the will to be published.
+            // A normal disconnection discards the will ([MQTT-3.14.4-3]). Any other reason code publishes it.
             self.will = WillFate::Discard;
         }
         CloseCause::Disconnected
     }
 
-    /// The last receipts, and the index without this connection.
+    /// Emits the last receipts, removes the subscriptions from the caller's index, and returns the `Close`.
     pub(super) fn settle(mut self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
         self.leave_copies();
         let recorded = self.is_recorded();
@@ -280,7 +280,7 @@ impl<M: MessageHandle> Live<M> {
                     }
                     shared.returned()
                 }
-                // A QoS 0 push is for those online.
+                // A QoS 0 push is only for terminals that are online.
                 None if qos0 => Outcome::Dropped(DropReason::Offline),
                 None => continue,
             };
@@ -288,13 +288,13 @@ impl<M: MessageHandle> Live<M> {
         }
         self.pending.iter().filter_map(Pending::adding).for_each(|adding| adding.end_announcement(out));
         self.subscriptions.remove_all(out);
-        // Who is locked out has no last word.
+        // A revoked terminal's will is not published.
         let will =
             if cause == CloseCause::Unbound(UnbindReason::Revoked) { WillFate::Discard } else { self.will };
         Close { cause, bound: true, session_expiry_s: self.session_expiry_s, will, unacknowledged }
     }
 
-    /// QoS 1, written over this connection or an earlier one, and not acknowledged ([MQTT-4.4.0-1]).
+    /// Returns the unacknowledged QoS 1 deliveries that this connection or an earlier one wrote ([MQTT-4.4.0-1]).
     fn unacknowledged(&self) -> Vec<Unacknowledged> {
         let Some(no) = self.no else { return Vec::new() };
         let written = self.deliveries.window.iter().filter(|entry| {
@@ -311,7 +311,7 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Retained messages have no receipts.
+/// Emits a receipt, unless `push` is the id of a retained message.
 pub(super) fn push_receipt<M>(
     push: PushId,
     share: Option<TerminalNo>,

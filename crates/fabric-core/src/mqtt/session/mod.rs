@@ -49,36 +49,36 @@ use super::{
     reason::{CloseCause, Reason},
 };
 
-/// What an operator may set.
+/// The settings of a session that an operator can configure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
-    /// Time from the network connection to CONNECT.
+    /// The time allowed from opening the network connection to CONNECT.
     pub connect_timeout_ms: u64,
-    /// Time from CONNECT to the binding; then CONNECT is refused as server unavailable. See [`Session::prolong_binding`].
+    /// The time allowed from CONNECT to the binding, after which CONNECT is refused. See [`Session::prolong_binding`].
     pub bind_timeout_ms: u64,
-    /// Longest keep alive; 0: any, and none. Only MQTT 5 can be told of a shorter one, so only there it is enforced.
+    /// The longest Keep Alive; 0 means no limit. Enforced only for MQTT 5, whose CONNACK can state a shorter one.
     pub keep_alive_s_max: u16,
-    /// Longest session expiry; what 3.1.1 sessions without Clean Session get.
+    /// The longest Session Expiry Interval. Before MQTT 5, sessions without Clean Session get this one.
     pub session_expiry_s_max: u32,
-    /// Largest packet taken, unless [`Session::limit_packets`] lowers it. The decoder enforces it.
+    /// The largest inbound packet, unless [`Session::limit_packets`] lowers it. The decoder enforces it.
     pub packet_len_max: u32,
-    /// QoS 1 and 2 PUBLISH packets of one terminal whose exchange is not over.
+    /// The edge's Receive Maximum: the most unfinished QoS 1 and 2 PUBLISH packets from one terminal.
     pub receive_maximum: u16,
-    /// An MQTT 5 terminal that exceeds the Receive Maximum is disconnected; otherwise reading pauses.
+    /// Whether an MQTT 5 terminal that exceeds the Receive Maximum is disconnected; otherwise reading pauses.
     pub strict_receive_maximum: bool,
-    /// A QoS 0 message takes the log where its order needs that; otherwise it is always delivered at once.
+    /// Whether a QoS 0 message goes through the log when its order requires it; otherwise it is always relayed at once.
     pub ordered_qos0: bool,
-    /// An MQTT 5 terminal gets a PUBLISH for each matching Subscription Identifier; otherwise one PUBLISH carries them all.
+    /// Whether an MQTT 5 terminal gets a PUBLISH per matching Subscription Identifier, instead of one with them all.
     pub copy_per_subscription: bool,
-    /// Pushes handed to one terminal and not acknowledged; its own Receive Maximum lowers it.
+    /// The most unacknowledged deliveries to one terminal, unless its Receive Maximum is lower.
     pub inflight_max: u16,
     /// Takes the place of `inflight_max` for the QoS 1 pushes of shares, if it is larger.
     pub shared_inflight_max: u16,
-    /// Topic aliases a terminal may use.
+    /// The most topic aliases that a terminal may assign.
     pub topic_alias_maximum: u16,
-    /// Most subscriptions of a session, until [`Session::limit_subscriptions`].
+    /// The most subscriptions of a session, until [`Session::limit_subscriptions`] is called.
     pub subscriptions_max: usize,
-    /// What an MQTT 5 terminal is told that asks for Response Information.
+    /// The Response Information for MQTT 5 terminals that request it.
     pub response_information: Option<String>,
 }
 
@@ -103,34 +103,33 @@ impl Default for SessionConfig {
     }
 }
 
-/// What a first or later subscription made of the session.
+/// The result of a committed change to a session's subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
     /// The terminal's number.
     pub no: TerminalNo,
     /// The replicated session.
     pub session: SessionId,
-    /// Pushes and retained messages from this place in the log on reach the new subscriptions live.
+    /// The position in the log from which pushes and retained messages reach the new subscriptions live.
     pub index: u64,
-    /// The last push before that place; 0 if the leader does not say.
+    /// The last push before that position; 0 if the leader does not report it.
     pub after: PushId,
 }
 
-/// What became of a message without status.
+/// The result of offering a message without status to a session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Shown<'a, M> {
-    /// Write this PUBLISH. It borrows the message: a count of references that all shards share costs more than the rest.
+    /// Write this PUBLISH. It borrows the message, because a reference count shared by all shards is too costly.
     Deliver(Delivery<&'a M>),
-    /// The connection cannot take it now, it is too large for the terminal, or it has expired: dropped, to be counted.
+    /// The message is dropped and should be counted: the connection is full, or it is forbidden, too large or expired.
     Dropped,
-    /// No subscription wants it (No Local, or it has just been given up).
+    /// No subscription wants the message, because of No Local or because the subscription was just removed.
     NotWanted,
-    /// It has to wait: pass it to [`Session::show_later`].
+    /// The message has to wait: pass it to [`Session::show_later`].
     Later,
 }
 
-/// The MQTT session machine of one connection of one terminal. Pure: see the contract of a core in the crate's
-/// documentation.
+/// The MQTT state machine of one connection. It follows the rules for a state machine in the crate's documentation.
 ///
 /// ```text
 ///                CONNECT                handle_authenticated        handle_bound
@@ -141,34 +140,35 @@ pub enum Shown<'a, M> {
 ///     Closed ◄──────────────────┴───────────────────────┴────────────────┘
 /// ```
 /// - *Inputs* are the `handle_*` methods, `withdraw`, `show`, `link_*` and `close`. After `Closed` all of them do nothing.
-/// - *Outputs* are pushed to `out`, and have to be done in order. [`Action::Close`] is the last.
+/// - *Outputs* are pushed to `out`, and must be performed in order. [`Action::Close`] is the last.
 /// - *Back-pressure*: read packets only while [`Session::may_read`]; deliveries respect [`Moment::room`], and while
 ///   [`Session::has_waiting`] the caller calls [`Session::handle_writable`] when there is room again.
-/// - *Time*: call [`Session::handle_timeout`] at [`Session::deadline`], or later, or in vain.
-/// - *Receipts*: Delivered only after the terminal's PUBACK or PUBREC (I2). A connection that ends leaves what is in
-///   flight owed, without a receipt: nobody knows whether it arrived. Only what was withdrawn is answered then (Sent).
-/// - *Exactly once*: in a session that outlives its connection each step of a QoS 2 exchange is committed before the
-///   packet that follows from it is written ([`Action::Step`], [`Action::PubRel`]); otherwise memory is enough.
+/// - *Time*: call [`Session::handle_timeout`] at or after [`Session::deadline`]. An earlier call does nothing.
+/// - *Receipts*: a push is `Delivered` only after the terminal's PUBACK or PUBREC (I2). When a connection ends, a
+///   written push is reported as `Unacknowledged` and stays owed. It is settled instead if it was withdrawn, or if it
+///   is a share's QoS 2 push and the session ends too.
+/// - *Exactly once*: a persistent session commits each step of a QoS 2 exchange before it writes the resulting packet
+///   ([`Action::Step`], [`Action::PubRel`]). Other sessions keep their exchanges only in memory.
 #[derive(Debug)]
 pub struct Session<M> {
     cx: Context,
     stage: Stage<M>,
 }
 
-/// What is fixed once known.
+/// The configuration and identity of a connection, which all stages share.
 #[derive(Debug)]
 struct Context {
     config: Arc<SessionConfig>,
     version: ProtocolVersion,
-    /// From authentication on.
+    /// Set once the terminal is authenticated.
     grant: Option<Box<Grant>>,
-    /// The leader keeps the will; this is for checking it against later rules.
+    /// The will's topic, for checking it against later rules. The leader keeps the will itself.
     will_topic: Option<Box<str>>,
-    /// CONNECT had Authentication Method [`AUTH_METHOD`].
+    /// Whether CONNECT had the Authentication Method [`AUTH_METHOD`].
     enhanced: bool,
-    /// Request Problem Information: reason strings are welcome.
+    /// Request Problem Information: whether Reason Strings are sent.
     problem_information: bool,
-    /// It is another broker: see [`bridge`].
+    /// Whether the client is another broker: see [`bridge`].
     is_bridge: bool,
     /// See [`Session::drop_denied_publishes`].
     drops_denied: bool,
@@ -195,7 +195,7 @@ enum Stage<M> {
 }
 
 impl<M: MessageHandle> Session<M> {
-    /// A connection that was just opened. `random` becomes the id of a client that has none.
+    /// Creates the session of a newly opened connection. `random` is used for the id of a client that has none.
     pub fn new(config: Arc<SessionConfig>, now_ms: EdgeMs, random: u128) -> Self {
         let deadline_ms = now_ms.saturating_add(config.connect_timeout_ms);
         let cx = Context {
@@ -213,44 +213,44 @@ impl<M: MessageHandle> Session<M> {
         Self { cx, stage: Stage::AwaitConnect { deadline_ms, random: random.to_le_bytes() } }
     }
 
-    // ------------------------------------------------------------ questions
+    // ------------------------------------------------------------ queries
 
-    /// The version packets have to be written in; meaningless before CONNECT.
+    /// Returns the version in which to encode packets; meaningless before CONNECT.
     pub fn version(&self) -> ProtocolVersion {
         self.cx.version
     }
 
-    /// The version to decode packets in; `None` before CONNECT, which tells it.
+    /// Returns the version in which to decode packets, or `None` before CONNECT.
     pub fn decode_version(&self) -> Option<ProtocolVersion> {
         (!matches!(self.stage, Stage::AwaitConnect { .. })).then_some(self.cx.version)
     }
 
-    /// Who it is, from authentication on (after `Closed` too).
+    /// Returns the terminal's grant once it is authenticated, even after the close.
     pub fn grant(&self) -> Option<&Grant> {
         self.cx.grant.as_deref()
     }
 
-    /// Whether CONNECT had a will (after `Closed` too).
+    /// Returns whether CONNECT had a will, even after the close.
     pub fn has_will(&self) -> bool {
         self.cx.will_topic.is_some()
     }
 
-    /// Whether CONNACK was sent and the connection is open.
+    /// Returns whether CONNACK was sent and the connection is open.
     pub fn is_live(&self) -> bool {
         matches!(self.stage, Stage::Live(_))
     }
 
-    /// Whether CONNACK waits for the leader.
+    /// Returns whether CONNACK waits for the leader.
     pub fn is_binding(&self) -> bool {
         matches!(self.stage, Stage::Binding(_))
     }
 
-    /// Whether everything is over.
+    /// Returns whether the session has closed its connection.
     pub fn is_closed(&self) -> bool {
         matches!(self.stage, Stage::Closed)
     }
 
-    /// Whether the next packet may be decoded. If not, bytes stay where they are until an answer has come.
+    /// Returns whether the next packet may be decoded. If not, the caller keeps the input until a response has arrived.
     pub fn may_read(&self) -> bool {
         match &self.stage {
             Stage::AwaitConnect { .. } => true,
@@ -259,17 +259,17 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Whether deliveries wait for room in the connection.
+    /// Returns whether deliveries wait for room in the connection.
     pub fn has_waiting(&self) -> bool {
         !self.cx.awaits_permissions && self.live().is_some_and(Live::has_waiting)
     }
 
-    /// The terminal's number, once it has one.
+    /// Returns the terminal's number, once it has one.
     pub fn no(&self) -> Option<TerminalNo> {
         self.live().map_or_else(|| self.grant().and_then(|grant| grant.no), |live| live.no)
     }
 
-    /// The replicated session, once there is one.
+    /// Returns the id of the replicated session, once there is one.
     pub fn session(&self) -> Option<SessionId> {
         self.live().and_then(|live| live.session)
     }
@@ -279,18 +279,17 @@ impl<M: MessageHandle> Session<M> {
         self.live()?.receive_maximum
     }
 
-    /// The last ordinary push queued here.
+    /// Returns the last ordinary push that was queued.
     pub fn after(&self) -> PushId {
         self.live().map_or(PushId(0), |live| live.deliveries.after.ordinary)
     }
 
-    /// Whether it was live when the link was lost, and needs no pull if the leader learns what it holds. For Resume.
+    /// Returns whether the terminal was live when the link was lost, so that it needs no pull after the edge's resume.
     pub fn is_paused(&self) -> bool {
         self.live().is_some_and(|live| live.deliveries.feed == Feed::Paused)
     }
 
-    /// Pushes handed to this connection and not settled: written and not acknowledged, and queued; with the
-    /// share a push is held for. For Resume.
+    /// Returns the pushes that are queued or unacknowledged, each with its share if any, for the edge's resume.
     pub fn in_flight(&self) -> impl Iterator<Item = (PushId, Option<TerminalNo>)> + '_ {
         self.live().into_iter().flat_map(Live::in_flight)
     }
@@ -301,14 +300,14 @@ impl<M: MessageHandle> Session<M> {
         queue.find(|it| it.queued.head.id() == push && it.share() == Some(share))?.queued.shared?.assignment
     }
 
-    /// The subscriptions that are in effect: filter as subscribed, and whether this edge alone keeps it.
+    /// Returns the subscriptions in effect: each filter as subscribed, and whether it is best effort.
     pub fn subscriptions(&self) -> impl Iterator<Item = (&str, bool)> + '_ {
         self.live()
             .into_iter()
             .flat_map(|live| live.subscriptions.iter().map(|held| (&*held.filter, held.best_effort)))
     }
 
-    /// When to call [`Session::handle_timeout`]. Ask again after every input.
+    /// Returns when to call [`Session::handle_timeout`]. Any input may change this time.
     pub fn deadline(&self) -> Option<EdgeMs> {
         match &self.stage {
             Stage::AwaitConnect { deadline_ms, .. } => Some(*deadline_ms),
@@ -318,9 +317,9 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    // ------------------------------------------------------------ the terminal
+    // ------------------------------------------------------------ connection events
 
-    /// A packet came. Only while [`Session::may_read`]: the connection is closed otherwise.
+    /// Handles a packet from the terminal. Call it only while [`Session::may_read`], or the connection may be closed.
     pub fn handle_packet(&mut self, at: Moment, packet: Packet, out: &mut Vec<Action<M>>) {
         let result = match &mut self.stage {
             Stage::AwaitConnect { random, .. } => match packet {
@@ -338,24 +337,24 @@ impl<M: MessageHandle> Session<M> {
         self.end_if_err(result, out);
     }
 
-    /// From now on it gets no more subscriptions than these. What it has beyond stays.
+    /// Sets the maximum number of subscriptions. Existing ones beyond it are kept.
     pub fn limit_subscriptions(&mut self, most: usize) {
         self.cx.subscriptions_max = u32::try_from(most).unwrap_or(u32::MAX);
     }
 
-    /// Bytes of a packet that is not complete have arrived, or a full connection has taken bytes.
+    /// Extends the keep-alive deadline when part of a packet has arrived, or a full connection has accepted bytes.
     pub fn handle_progress(&mut self, now_ms: EdgeMs, bytes: usize) {
         if let Stage::Live(live) = &mut self.stage {
             live.keep_alive.progress(now_ms, bytes);
         }
     }
 
-    /// Whether from now on a PUBLISH or will that the terminal may not publish is dropped without ending the connection.
+    /// Sets whether a PUBLISH or will that the terminal may not publish is dropped without ending the connection.
     pub fn drop_denied_publishes(&mut self, drops: bool) {
         self.cx.drops_denied = drops;
     }
 
-    /// Bytes came that are no packet.
+    /// Handles input that could not be decoded.
     pub fn handle_malformed(&mut self, malformed: Malformed, out: &mut Vec<Action<M>>) {
         if let Stage::AwaitConnect { .. } = self.stage {
             return self.refuse_first_packet(malformed, out);
@@ -363,12 +362,12 @@ impl<M: MessageHandle> Session<M> {
         self.end_with(CloseCause::Peer(malformed.reason), Farewell::because(malformed.what), out);
     }
 
-    /// The connection ended without DISCONNECT.
+    /// Handles a connection that ended without DISCONNECT.
     pub fn handle_connection_lost(&mut self, out: &mut Vec<Action<M>>) {
         self.end(CloseCause::ConnectionLost, out);
     }
 
-    /// Time has passed.
+    /// Closes the connection if its deadline has passed.
     pub fn handle_timeout(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deadline().is_none_or(|deadline_ms| at.ms < deadline_ms) {
             return;
@@ -389,20 +388,20 @@ impl<M: MessageHandle> Session<M> {
             && !self.cx.credential_expired(now_ms)
     }
 
-    /// Ends the connection for a reason of ours. A CONNECT that was not answered yet is refused.
+    /// Closes the connection on the edge's initiative. A CONNECT that still waits for its CONNACK is refused.
     pub fn close(&mut self, cause: CloseCause, out: &mut Vec<Action<M>>) {
         self.end(cause, out);
     }
 
-    /// Ends the connection for a reason of ours, and tells an MQTT 5 terminal where else to go ([`CloseCause::UseAnotherServer`],
+    /// Like `close`, but also gives an MQTT 5 terminal a Server Reference ([`CloseCause::UseAnotherServer`],
     /// [`CloseCause::ServerMoved`]).
     pub fn redirect(&mut self, cause: CloseCause, reference: Option<&str>, out: &mut Vec<Action<M>>) {
         self.end_with(cause, Farewell { text: None, reference }, out);
     }
 
-    // ------------------------------------------------------------ answers
+    // ------------------------------------------------------------ responses
 
-    /// The answer to [`Action::Accept`] and [`Action::PubRel`].
+    /// Handles the response to [`Action::Accept`], [`Action::PubRel`] and the other actions that name this method.
     pub fn handle_published(
         &mut self,
         at: Moment,
@@ -416,7 +415,7 @@ impl<M: MessageHandle> Session<M> {
         self.end_if_err(result, out);
     }
 
-    /// The answer to [`Action::Subscribe`] and [`Action::Unsubscribe`].
+    /// Handles the response to [`Action::Subscribe`] or [`Action::Unsubscribe`].
     pub fn handle_changed(
         &mut self,
         at: Moment,
@@ -427,7 +426,7 @@ impl<M: MessageHandle> Session<M> {
         self.handle_request_result(at, request, result.map(Some), out);
     }
 
-    /// The answer to [`Action::ConfirmFilters`].
+    /// Handles the response to [`Action::ConfirmFilters`].
     pub fn handle_filters_confirmed(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         if let Stage::Live(live) = &mut self.stage {
             live.is_first_confirmed = Some(true);
@@ -448,7 +447,7 @@ impl<M: MessageHandle> Session<M> {
         self.end_if_err(result, out);
     }
 
-    // ------------------------------------------------------------ the end
+    // ------------------------------------------------------------ closing
 
     fn live(&self) -> Option<&Live<M>> {
         match &self.stage {
@@ -474,7 +473,7 @@ impl<M: MessageHandle> Session<M> {
         self.end_with(cause, Farewell::default(), out);
     }
 
-    /// Says good-bye as the version has it, settles what has to be, and closes.
+    /// Sends CONNACK or DISCONNECT if the stage and version call for one, emits the last receipts, and closes.
     fn end_with(&mut self, cause: CloseCause, farewell: Farewell<'_>, out: &mut Vec<Action<M>>) {
         let farewell = Farewell { text: farewell.text.or(self.cx.denial_text(cause)), ..farewell };
         match std::mem::replace(&mut self.stage, Stage::Closed) {
@@ -484,7 +483,7 @@ impl<M: MessageHandle> Session<M> {
                 if let Some(reason) = cause.connack_reason() {
                     self.push_refusal(reason, farewell, opening.packet_len_max, out);
                 }
-                // The answer to the Bind may be on its way: the session then outlives this connection as it asked.
+                // The leader may have bound the terminal already, so the session keeps the requested expiry.
                 out.push(Action::Close(Close::unbound(cause, opening.session_expiry_s)));
             }
             Stage::Live(live) => {
@@ -500,7 +499,7 @@ impl<M: MessageHandle> Session<M> {
 }
 
 impl Close {
-    /// The end of a connection that was never told that it is bound. Its will was not accepted ([MQTT-3.1.2-7]).
+    /// Creates the close of a connection that never became live. Its will was not accepted ([MQTT-3.1.2-7]).
     fn unbound(cause: CloseCause, session_expiry_s: u32) -> Self {
         let bound = false;
         let will = WillFate::Discard;
@@ -508,15 +507,15 @@ impl Close {
     }
 }
 
-/// A DISCONNECT with a reason code and no properties.
+/// The size of a DISCONNECT with a reason code and no properties.
 const DISCONNECT_LEN: u32 = 4;
 
-/// What an MQTT 5 terminal is told beside the reason code.
+/// The properties that accompany the reason code when an MQTT 5 connection is refused or closed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Farewell<'a> {
-    /// For people.
+    /// The Reason String.
     text: Option<&'a str>,
-    /// Where else to go.
+    /// The Server Reference.
     reference: Option<&'a str>,
 }
 
@@ -535,14 +534,14 @@ impl Context {
         self.grant.as_ref().and_then(|grant| grant.expires_at_ms).is_some_and(|expires| expires <= now_ms)
     }
 
-    /// A Reason String, if it is welcome and fits beside `len` other bytes ([MQTT-3.1.2-29], [MQTT-3.14.2-3]).
+    /// Returns the Reason String if it is wanted and fits beside `len` bytes ([MQTT-3.1.2-29], [MQTT-3.14.2-3]).
     fn reason_string(&self, text: Option<&str>, len: usize, packet_len_max: u32) -> Option<String> {
         let fits = |text: &&str| len + 3 + text.len() <= packet_len_max as usize;
         text.filter(|_| self.problem_information && self.version.is_v5()).filter(fits).map(str::to_owned)
     }
 
     fn disconnect<M>(&self, reason: Reason, farewell: Farewell<'_>, packet_len_max: u32) -> Action<M> {
-        // Fixed header, reason and length of the properties: below 6 bytes.
+        // Reserve 6 bytes for the fixed header, the reason code and the Property Length.
         let len = 6 + farewell.reference.map_or(0, |reference| 3 + reference.len());
         let reason_string = self.reason_string(farewell.text, len, packet_len_max);
         let server_reference =

@@ -23,11 +23,11 @@ use crate::mqtt::{
     reason::CloseCause,
 };
 
-/// Pairs of a filter and a topic that are compared for one packet; further filters are taken to match.
+/// The most pairs of filter and topic that are compared for one packet. Further filters are assumed to match.
 const COMPARED_MAX: usize = 64 * 1024;
 
 impl<M: MessageHandle> Session<M> {
-    /// Says whether the cluster takes [`Action::RelayInOrder`].
+    /// Sets whether the cluster supports [`Action::RelayInOrder`].
     #[inline]
     pub fn support_order(&mut self, is_supported: bool) {
         if let Some((_, live)) = self.live_mut() {
@@ -43,7 +43,7 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// The will or messages of an earlier connection may be under way: this connection's messages follow them.
+    /// Orders this connection's messages after an earlier connection's will or messages, which may still be in transit.
     pub fn follow_earlier_connection(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.sequence.entered_log();
@@ -115,13 +115,13 @@ impl<M: MessageHandle> Live<M> {
         self.pending.iter().any(Pending::awaits_confirmation)
     }
 
-    /// Of each filter, whether it may match a publish that is not answered.
+    /// Returns, for each filter, whether it may match a PUBLISH that waits for its response.
     fn follows<'a>(&self, filters: impl Iterator<Item = &'a str>) -> impl Iterator<Item = bool> {
         let waiting = self.inbound.waiting();
         filters.enumerate().map(move |(n, filter)| n * waiting > COMPARED_MAX || self.inbound.matches(filter))
     }
 
-    /// An answer came: what was put off takes effect, if it waits for no other.
+    /// Handles the deferred packet, if the responses that it waited for have arrived.
     pub(super) fn go_on(
         &mut self,
         cx: &Context,
@@ -144,8 +144,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// The places in the queue of pushes that may come from subscriptions which took effect after the push `committed`, and
-    /// are not held yet. An earlier push keeps the QoS of the subscription that brought it.
+    /// Returns the queue indices of the pushes that may come from new subscriptions, which took effect after the push
+    /// `committed` and are not applied here yet. An earlier push keeps the QoS of the subscription that brought it.
     pub(super) fn places_to_decide(&self, committed: PushId) -> Vec<usize> {
         let is_of_older = |waiting: &Waiting<M>| {
             let message = waiting.queued.message.as_ref().map(M::message);
@@ -156,7 +156,7 @@ impl<M: MessageHandle> Live<M> {
         places.filter(|(_, it)| is_undecided(it) && !is_of_older(it)).map(|(place, _)| place).collect()
     }
 
-    /// Subscriptions came into effect: what waited for them gets the QoS they grant ([MQTT-3.8.4-8]).
+    /// Recomputes the QoS of the pushes at `places` after new subscriptions have taken effect ([MQTT-3.8.4-8]).
     pub(super) fn decide_again(&mut self, places: Vec<usize>) {
         for place in places {
             let Waiting { queued, metadata, .. } = self.deliveries.queue[place].clone();
@@ -166,8 +166,8 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Whether a push may come from a subscription whose answer it has overtaken: it is written when that has come, with the
-/// subscription's options ([MQTT-3.3.4-3], [MQTT-3.3.1-13]).
+/// Returns whether a message may be for a subscription whose SUBSCRIBE still waits for the leader. It is then written
+/// after the response, with that subscription's options ([MQTT-3.3.4-3], [MQTT-3.3.1-13]).
 pub(super) fn awaits_suback<M: MessageHandle>(waiting: &Waiting<M>, pending: &VecDeque<Pending>) -> bool {
     let is_asked_for = |message: &Message| {
         message.kind == PushKind::Topic && pending.iter().any(|pending| pending.matches(&message.topic))

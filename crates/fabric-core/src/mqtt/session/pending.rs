@@ -12,13 +12,13 @@ use crate::mqtt::{
     reason::Reason,
 };
 
-/// SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; then no more is read from the connection (I10).
+/// The most SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader. Reading stops at this bound (I10).
 pub(super) const REQUESTS_MAX: usize = 16;
 
 /// The leader's response: `Ok(None)` if it had nothing to commit.
 pub(super) type RequestResult = Result<Option<Changed>, RefuseReason>;
 
-/// A packet that is answered when the leader has.
+/// A SUBSCRIBE or UNSUBSCRIBE that is acknowledged once the leader has responded.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) request: RequestNo,
@@ -34,7 +34,7 @@ pub(super) struct Pending {
     pub(super) deferred_removals: Vec<Held>,
 }
 
-/// What the leader is asked for, with the place of each filter in the answer.
+/// The requested change. Each filter has the index of its reason code in the SUBACK or UNSUBACK.
 #[derive(Debug)]
 pub(super) enum Change {
     Subscribe(Adding),
@@ -46,9 +46,9 @@ pub(super) enum Change {
 pub(super) struct Adding {
     pub(super) held: Vec<(usize, Held)>,
     pub(super) filters: BTreeSet<Box<str>>,
-    /// How many of them take a place that the session did not use.
+    /// The number of filters that are new to the session, and so count towards its limit.
     pub(super) new: usize,
-    /// They are announced by [`crate::mqtt::Action::Subscribing`].
+    /// Whether the filters were announced by [`crate::mqtt::Action::Subscribing`].
     pub(super) is_announced: bool,
 }
 
@@ -81,7 +81,8 @@ impl Pending {
         self.adding().is_some_and(|adding| adding.filters.contains(filter))
     }
 
-    /// Whether it may add a subscription to this topic. Thousands are not searched to spare a push the time of a commit.
+    /// Returns whether this packet may add a subscription that matches `topic`. A long list is assumed to match,
+    /// because that only delays a push by one commit.
     pub(super) fn matches(&self, topic: &str) -> bool {
         self.adding().is_some_and(|Adding { held, .. }| {
             held.len() > SEARCHED_MAX || held.iter().any(|(_, held)| held.matches(topic))
@@ -106,15 +107,15 @@ impl Pending {
     }
 }
 
-/// A packet that waits for the answers to earlier ones.
+/// A packet that is deferred until earlier ones have their responses.
 #[derive(Debug)]
 pub(super) enum PutOff {
-    /// For every change of subscriptions: on whatever topic, it may be a request whose response they are made for.
-    /// With QoS 0 also for a run of such messages in the log.
+    /// Waits for every subscription change, whatever its topic: the PUBLISH may be a request whose response the
+    /// subscription is for. It also waits for earlier messages when `Sequence::puts_off` requires that.
     Publish(Box<Publish>),
-    /// For everything before it. With each filter, whether it matches one of those publishes: only the log can tell then what came
-    /// before the subscription, so it is replicated.
+    /// Waits for all earlier packets. Each flag is set if its filter may match an earlier PUBLISH. Such a subscription
+    /// is replicated, because only the log can order it against that PUBLISH.
     Subscribe(Subscribe, Vec<bool>),
-    /// For the publishes before it, and for the SUBACKs of best-effort subscriptions.
+    /// Waits for earlier PUBLISH packets, and for the SUBACKs of best-effort subscriptions.
     Unsubscribe(Unsubscribe),
 }

@@ -31,7 +31,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Option<Reason> {
         let Some(change) = change(publish) else {
-            // MQTT 3 cannot be told, and closing would make it send the same again.
+            // MQTT 3 has no negative acknowledgement, and closing would make the terminal resend the report.
             return Some(if cx.version.is_v5() { Reason::PAYLOAD_FORMAT_INVALID } else { Reason::SUCCESS });
         };
         if !self.no.is_some_and(|no| no.is_registered()) {

@@ -35,8 +35,7 @@ impl<M: MessageHandle> Live<M> {
                 self.report_profile(cx, &publish, None, out);
                 return Ok(());
             }
-            // Neither version can refuse a QoS 0 PUBLISH: accepting it in silence would be a lie ([MQTT-3.3.5-2]
-            // allows to close).
+            // A QoS 0 PUBLISH has no acknowledgement, so only closing can report a refusal ([MQTT-3.3.5-2]).
             if let Some(reason) = reported_refusal(cx, &publish, out) {
                 return if reason.is_error() { Err(CloseCause::Peer(reason)) } else { Ok(()) };
             }
@@ -48,19 +47,19 @@ impl<M: MessageHandle> Live<M> {
         }
         match self.inbound.seen(publish.packet_id, publish.qos) {
             Seen::Never => self.take(cx, *publish, out),
-            // [MQTT-4.3.3-10]: acknowledged again, and not published again, until PUBREL.
+            // Until PUBREL, a duplicate is acknowledged again but not published again ([MQTT-4.3.3-10]).
             Seen::Taken => {
                 out.push(pubrec(publish.packet_id, Reason::SUCCESS));
                 Ok(())
             }
-            // A repetition is answered by the answer that is under way.
+            // The pending acknowledgement also covers a retransmission.
             Seen::Waiting if publish.dup || publish.qos == Qos::ExactlyOnce => Ok(()),
             // Anything else reuses an id that is in use ([MQTT-2.2.1-3]).
             Seen::Waiting | Seen::InUse => Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
         }
     }
 
-    /// [MQTT-3.3.2-7] and following: a topic alias stands for its topic, on this connection.
+    /// Resolves a Topic Alias to its topic, or sets the alias for this connection ([MQTT-3.3.2-7] and following).
     fn resolve_alias(&mut self, cx: &Context, publish: &mut Publish) -> Result<(), Reason> {
         let Some(alias) = publish.topic_alias else { return Ok(()) };
         let maximum = if cx.version.is_v5() { cx.config.topic_alias_maximum } else { 0 };
@@ -72,7 +71,7 @@ impl<M: MessageHandle> Live<M> {
         Ok(())
     }
 
-    /// A PUBLISH with a packet id that is free.
+    /// Handles a QoS 1 or 2 PUBLISH whose packet id is free.
     fn take(&mut self, cx: &Context, publish: Publish, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         if cx.enforces_receive_maximum() && self.inbound.used() >= cx.config.receive_maximum {
             // [MQTT-3.3.4-7].
@@ -113,7 +112,7 @@ impl<M: MessageHandle> Live<M> {
                 out.push(Action::Accept(Box::new(incoming)));
                 Ok(())
             }
-            // 3.1.1 cannot refuse any.
+            // MQTT 3.1.1 has no negative acknowledgement.
             Some(reason) if reason.is_error() && !cx.version.is_v5() => Err(CloseCause::Peer(reason)),
             Some(reason) => {
                 self.inbound.push(packet_id, qos, request, Some(reason));
@@ -142,8 +141,8 @@ impl<M: MessageHandle> Live<M> {
         out.push(Action::Relay { message, expires_at_ms });
     }
 
-    /// What the application reports goes to the leader, which knows whether it means anything; `Some`: it means nothing
-    /// for certain, and what the terminal is told.
+    /// Forwards application receipts to the leader, which checks them. Returns the reason code instead if the report is
+    /// certain to have no effect.
     fn report(
         &self,
         cx: &Context,
@@ -159,9 +158,9 @@ impl<M: MessageHandle> Live<M> {
                 out.push(Action::AppReceipts { request, receipts: Some(receipts) });
                 return None;
             }
-            // Without a number it is in no audience.
+            // A client without a number is in no audience.
             (Some(_), None) => Reason::NO_MATCHING_SUBSCRIBERS,
-            // 3.1.1 cannot be told; closing would make it send the same again.
+            // MQTT 3.1.1 has no negative acknowledgement, and closing would make the terminal resend the report.
             (None, _) if !cx.version.is_v5() => Reason::SUCCESS,
             (None, _) => Reason::IMPLEMENTATION_SPECIFIC,
         };
@@ -186,7 +185,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn handle_pubrel(&mut self, ack: Ack, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         let packet_id = ack.packet_id;
         match self.inbound.seen(packet_id, Qos::ExactlyOnce) {
-            // PUBREL answers PUBREC, and there was none.
+            // PUBREL is valid only after PUBREC.
             Seen::Waiting | Seen::InUse => return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
             Seen::Taken if self.inbound.is_completing(packet_id) => {}
             Seen::Taken if self.is_recorded() => {
@@ -198,7 +197,7 @@ impl<M: MessageHandle> Live<M> {
                 self.inbound.complete(packet_id);
                 out.push(pubcomp(packet_id, Reason::SUCCESS));
             }
-            // Of an exchange that is over: its PUBCOMP was lost with an earlier connection.
+            // The exchange has ended, and its PUBCOMP was lost with an earlier connection.
             Seen::Never => out.push(pubcomp(packet_id, Reason::PACKET_ID_NOT_FOUND)),
         }
         Ok(())
@@ -216,7 +215,7 @@ impl<M: MessageHandle> Live<M> {
             self.keep_alive.heard(at.ms);
         }
         if let Some(packet_id) = self.inbound.pubrel_committed(request) {
-            // PUBCOMP cannot say that something failed: the terminal comes again.
+            // PUBCOMP cannot report a failure, so close, and the terminal resends PUBREL after reconnecting.
             result.map_err(|_| CloseCause::ServerUnavailable)?;
             self.inbound.complete(packet_id);
             out.push(pubcomp(packet_id, Reason::SUCCESS));
@@ -243,7 +242,7 @@ impl<M: MessageHandle> Live<M> {
                 continue;
             }
             if reason.is_error() && !cx.version.is_v5() {
-                // 3.1.1 has no negative PUBACK, and a positive one would be a lie: the terminal keeps the message.
+                // MQTT 3.1.1 has no negative acknowledgement. Closing makes the terminal keep the message.
                 return Err(CloseCause::Peer(reason));
             }
             out.push(match qos {
@@ -263,11 +262,11 @@ fn pubcomp<M>(packet_id: u16, reason: Reason) -> Action<M> {
     Action::Send(Packet::PubComp(Ack { packet_id, reason }))
 }
 
-/// What ends the connection whatever the QoS.
+/// Checks for the errors that close the connection at any QoS.
 #[inline]
 fn check(publish: &Publish) -> Result<(), Reason> {
     if !publish.subscription_ids.is_empty() || publish.topic.is_empty() {
-        // [MQTT-3.3.4-6]; and a topic is needed where there is no alias.
+        // A client may not send Subscription Identifiers ([MQTT-3.3.4-6]), nor omit both topic and alias.
         return Err(Reason::PROTOCOL_ERROR);
     }
     check_topic(&publish.topic)?;
@@ -281,8 +280,8 @@ fn check_topic(topic: &str) -> Result<(), Reason> {
     filter::validate_topic(topic).map_err(|_| Reason::TOPIC_NAME_INVALID)
 }
 
-/// As [`refusal`], and reports a denied topic. An app that drops such messages answers as mosquitto does: with success,
-/// unless MQTT 5 can be told in PUBACK or PUBREC.
+/// Like [`refusal`], but also reports a denied topic. If the app drops denied messages, the result is success, as in
+/// mosquitto, unless an MQTT 5 PUBACK or PUBREC can carry the refusal.
 #[inline]
 fn reported_refusal<M>(cx: &Context, publish: &Publish, out: &mut Vec<Action<M>>) -> Option<Reason> {
     refusal(cx, publish).map(|reason| report_denial(cx, publish, reason, out))
@@ -301,16 +300,16 @@ fn report_denial<M>(cx: &Context, publish: &Publish, reason: Reason, out: &mut V
     }
 }
 
-/// Why a PUBLISH goes no further: what MQTT 5 is told in PUBACK or PUBREC.
+/// Returns the MQTT 5 reason code if a PUBLISH is not to be forwarded.
 #[inline]
 fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
     let permitted = cx.grant.as_ref().is_some_and(|grant| grant.permissions.may_publish(&publish.topic));
     let is_reserved = publish.topic.starts_with('$');
     if is_reserved && filter::is_share_topic(&publish.topic) {
-        // No subscription could ever name it.
+        // No subscription could match this topic.
         Some(Reason::TOPIC_NAME_INVALID)
     } else if is_reserved && filter::is_own_topic(&publish.topic) {
-        // Reporting needs no permission; there is nothing else to publish there.
+        // Receipts need no permission, and nothing else may be published under `$carillon`.
         app_receipt::of_topic(&publish.topic).is_none().then_some(Reason::NOT_AUTHORIZED)
     } else if !permitted || (is_reserved && filter::is_sys_topic(&publish.topic)) {
         Some(if bridge::is_notice(&publish.topic) {
@@ -327,17 +326,17 @@ fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
     }
 }
 
-/// Whoever answered to any other would lose its connection ([MQTT-3.3.2-14], [MQTT-4.7.3-1]).
+/// Checks the Response Topic: an invalid one would get a responder disconnected ([MQTT-3.3.2-14], [MQTT-4.7.3-1]).
 pub(super) fn response_topic_is_a_topic(properties: &MessageProperties) -> bool {
     properties.response_topic.as_deref().is_none_or(|topic| filter::validate_topic(topic).is_ok())
 }
 
-/// Payload Format Indicator 1 says UTF-8.
+/// Returns whether the payload is UTF-8 if its Payload Format Indicator says so.
 pub(super) fn payload_is_what_it_says(properties: &MessageProperties, payload: &[u8]) -> bool {
     properties.payload_is_utf8 != Some(true) || std::str::from_utf8(payload).is_ok()
 }
 
-/// A user property counts its lengths too: empty ones are not for nothing.
+/// Returns whether the properties fit their limit. User properties count their length fields, so empty ones count too.
 #[inline]
 pub(super) fn properties_len_allowed(properties: &MessageProperties) -> bool {
     let text = |s: &Option<String>| s.as_ref().map_or(0, String::len);

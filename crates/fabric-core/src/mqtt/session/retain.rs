@@ -13,14 +13,14 @@ use crate::mqtt::{
     retained::Ask,
 };
 
-/// Retained messages that were kept up to here; later ones come live.
+/// The `upto` that requests every retained message stored so far. Later ones arrive live.
 pub(super) const UPTO_NOW: u64 = u64::MAX;
 
-/// A page: messages, and where the next one begins.
+/// The messages of a page, and the topic after which the next page begins.
 type Page<M> = (Vec<Kept<M>>, Option<String>);
 
 impl<M: MessageHandle> Session<M> {
-    /// The answer to [`Action::Retained`]: messages, and the topic behind which there may be more.
+    /// Handles the response to [`Action::Retained`]: the messages, and the topic after which there may be more.
     pub fn handle_retained(
         &mut self,
         at: Moment,
@@ -31,7 +31,7 @@ impl<M: MessageHandle> Session<M> {
         self.handle_retained_after(at, request, PushId(0), result, out);
     }
 
-    /// As [`Self::handle_retained`], of a page that was read after the push `after`: it does not overtake older values.
+    /// Like [`Self::handle_retained`] for a page read after the push `after`, which must not overtake older values.
     pub fn handle_retained_after(
         &mut self,
         at: Moment,
@@ -48,7 +48,7 @@ impl<M: MessageHandle> Session<M> {
                 if let Some(ask) = asks.answered(request, next) {
                     messages.retain(|kept| !asks.omits(&ask.filter, &kept.message.message().topic));
                     asks.unplaced = (keeps_order && !messages.is_empty()).then_some(after);
-                    // A bridge that was started anew has lost what it brought.
+                    // No Local does not apply to a bridge, which loses its own messages in a restart.
                     live.queue_retained(
                         &Ask { no_local: ask.no_local && !cx.is_bridge, ..ask },
                         after,
@@ -63,7 +63,7 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Goes on with the retained messages that an earlier connection has reported by [`Action::RetainedLeft`].
+    /// Resumes the retained messages that an earlier connection reported by [`Action::RetainedLeft`].
     pub fn resume_retained(&mut self, at: Moment, rest: Vec<RetainedRest>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut().filter(|_| !rest.is_empty()) else { return };
         live.has_resumed_retained = true;
@@ -88,8 +88,8 @@ fn ask_for(held: &Held, upto: u64) -> Ask {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// A subscription came into effect: whether it is to get retained messages is its Retain Handling's to say
-    /// ([MQTT-3.3.1-9] to [MQTT-3.3.1-11]); a shared one gets none.
+    /// Schedules the retained messages for a subscription that has taken effect, as its Retain Handling requires
+    /// ([MQTT-3.3.1-9] to [MQTT-3.3.1-11]). A shared subscription gets none.
     pub(super) fn want_retained(&mut self, held: &Held, existed: bool, upto: u64) {
         let wanted = match held.options.retain_handling {
             0 => true,
@@ -102,7 +102,7 @@ impl<M: MessageHandle> Live<M> {
         self.asks.get_or_insert_default().add(ask_for(held, upto));
     }
 
-    /// The connection of a session that outlives it ends.
+    /// Reports the retained messages that a persistent session has yet to receive when its connection ends.
     pub(super) fn leave_retained(&self, out: &mut Vec<Action<M>>) {
         let is_writing = !self.deliveries.has_no_retained();
         let rest = self.asks.as_ref().map_or_else(Vec::new, |asks| {
@@ -124,7 +124,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Asks for the next page when all of the last one is written: what a terminal does not read does not pile up here.
+    /// Requests the next page once the last one is written, so that pages do not pile up for a slow reader.
     pub(super) fn ask_retained(&mut self, out: &mut Vec<Action<M>>) {
         let Some(asks) = &mut self.asks else { return };
         if !self.deliveries.has_no_retained() {

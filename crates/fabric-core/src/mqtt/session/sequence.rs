@@ -4,18 +4,18 @@ use cluster_proto::Qos;
 
 use crate::mqtt::packet::Publish;
 
-/// QoS 0 messages in a row that follow another through the log. The next waits for them, and then goes directly.
+/// The most consecutive QoS 0 messages that follow another through the log. The next waits for them, and goes directly.
 const FOLLOWERS_MAX: u8 = 32;
 
-/// Which way a connection's next QoS 0 message takes.
+/// The state that decides the route of a connection's next QoS 0 message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sequence {
     /// The cluster can relay QoS 0 messages through the log.
     pub(super) is_supported: bool,
-    /// A message in the log may not have reached the subscribers' edges yet. Only the answer to a QoS 0 message says that
-    /// it has: that answer travels behind the deliveries.
+    /// A message in the log may not have reached the subscribers' edges yet. Only the response to a QoS 0 message
+    /// proves that it has, because that response travels behind the deliveries.
     is_in_log: bool,
-    /// A link was lost while messages were in the log, so their answers may come ahead of their deliveries.
+    /// A link was lost while messages were in the log, so their responses may arrive ahead of their deliveries.
     is_interrupted: bool,
     followers: u8,
     /// The edge has nearly as many messages waiting for their commits as it may.
@@ -23,7 +23,7 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    /// Decides for a QoS 0 message. A retained one always takes the log: there it is ordered with new subscriptions.
+    /// Returns whether a QoS 0 message goes through the log. A retained one does, to order it with new subscriptions.
     pub(super) fn takes_log(&mut self, retain: bool) -> bool {
         let takes_log = self.is_supported && (retain || self.is_in_log);
         if takes_log {
@@ -37,7 +37,7 @@ impl Sequence {
         (self.is_in_log, self.followers) = (true, 0);
     }
 
-    /// The last message in the log had QoS 0, and is answered.
+    /// Notes that the last message in the log had QoS 0, and that its response has arrived.
     pub(super) fn left_log(&mut self) {
         (self.is_in_log, self.followers) = (std::mem::take(&mut self.is_interrupted), 0);
     }

@@ -44,7 +44,7 @@ impl<M: MessageHandle> Session<M> {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// `follows`: see [`super::pending::PutOff::Subscribe`].
+    /// Handles a SUBSCRIBE. For `follows`, see [`super::pending::PutOff::Subscribe`].
     pub(super) fn handle_subscribe(
         &mut self,
         cx: &Context,
@@ -105,8 +105,8 @@ impl<M: MessageHandle> Live<M> {
         Ok(())
     }
 
-    /// Over this bound nothing is answered: a terminal that pipelines respects `may_read` through its shell. Nor is
-    /// anything done that could not be answered ([MQTT-3.1.2-24]).
+    /// Closes the connection if too many requests are pending, which happens only if the caller ignores `may_read`, or
+    /// if the acknowledgement would exceed the Maximum Packet Size ([MQTT-3.1.2-24]).
     fn check_request(&self, cx: &Context, filters: usize) -> Result<(), CloseCause> {
         if self.pending.len() >= REQUESTS_MAX {
             return Err(CloseCause::Peer(Reason::QUOTA_EXCEEDED));
@@ -117,7 +117,7 @@ impl<M: MessageHandle> Live<M> {
         Ok(())
     }
 
-    /// An MQTT 5 terminal is told that it uses a packet id twice ([MQTT-2.2.1-3]).
+    /// Returns whether an MQTT 5 terminal has reused a packet id that is in use ([MQTT-2.2.1-3]).
     pub(super) fn is_in_use(&self, cx: &Context, packet_id: u16) -> bool {
         let used = self.inbound.uses(packet_id);
         cx.version.is_v5() && (used || self.pending.iter().any(|p| p.answer.packet_id == packet_id))
@@ -127,7 +127,7 @@ impl<M: MessageHandle> Live<M> {
         self.pending.iter().any(|pending| pending.adds(filter))
     }
 
-    /// Whether so many more might fit only when an UNSUBSCRIBE is answered.
+    /// Returns whether `more` further subscriptions might fit only after a pending UNSUBSCRIBE has completed.
     pub(super) fn may_need_freed_places(&self, cx: &Context, more: usize) -> bool {
         self.pending.iter().any(|pending| pending.adding().is_none())
             && self.places_taken() + more > cx.subscriptions_max as usize
@@ -138,7 +138,7 @@ impl<M: MessageHandle> Live<M> {
             + self.pending.iter().filter_map(Pending::adding).map(|adding| adding.new).sum::<usize>()
     }
 
-    /// The subscription to hold, or the code that says why not.
+    /// Returns the subscription to add, or the reason code that refuses it.
     fn grant(
         &self,
         cx: &Context,
@@ -164,7 +164,7 @@ impl<M: MessageHandle> Live<M> {
         let adds = adding.filters.contains(&*filter) || self.adds(&filter);
         let count = self.places_taken() + adding.new;
         let most = cx.subscriptions_max as usize;
-        // One that is named again and again takes no place, but the leader's time.
+        // A repeated filter does not count as a further subscription, but it costs the leader time.
         let repeats_too_often = adding.held.len() - adding.filters.len() >= most;
         if (held.is_none() && !adds && count >= most) || repeats_too_often {
             return Ok(Err(Reason::QUOTA_EXCEEDED));
@@ -174,7 +174,7 @@ impl<M: MessageHandle> Live<M> {
         Ok(Ok(Held::new(filter, qos, options, best_effort)))
     }
 
-    /// No Local is kept for those with a number, which a replicated subscription gives.
+    /// Returns whether a subscription can be best effort. No Local needs a terminal number, which replication assigns.
     fn may_be_best_effort(&self, qos: Qos, options: SubscriptionOptions) -> bool {
         qos == Qos::AtMostOnce && self.session_expiry_s == 0 && !(options.no_local && self.no.is_none())
     }
@@ -278,7 +278,7 @@ impl<M: MessageHandle> Live<M> {
                     self.give_up_forbidden(cx, out);
                 }
             }
-            // 3.1.1 cannot refuse an UNSUBSCRIBE, and must not be told that it was done.
+            // An MQTT 3.1.1 UNSUBACK cannot report a failure, so close instead.
             Err(_) if !cx.version.is_v5() && matches!(pending.change, Change::Unsubscribe(_)) => {
                 return Err(CloseCause::ServerUnavailable);
             }
@@ -304,8 +304,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Gives up what the credential does not allow: one that resumes a session may allow less than the one that
-    /// subscribed, and so may a fresh one. MQTT has no packet to tell the terminal.
+    /// Removes the subscriptions and discards the will that the permissions forbid. A resumed session or a new
+    /// credential may permit less than when they were accepted. MQTT has no packet to notify the terminal.
     pub(super) fn give_up_forbidden(&mut self, cx: &Context, out: &mut Vec<Action<M>>) {
         let Some(grant) = &cx.grant else { return };
         if cx.will_topic.as_ref().is_some_and(|topic| !grant.permissions.may_publish(topic)) {
@@ -338,7 +338,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// A client without a number gets one with its first replicated subscription: from then on it can be owed.
+    /// Stores the session id and terminal number. A client that had no number can now be owed pushes, so it pulls.
     fn adopt(&mut self, changed: Changed) {
         self.session = Some(changed.session);
         if self.no.replace(changed.no).is_none() {
@@ -346,7 +346,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// `index`: from here on in the log messages reach it live.
+    /// Puts a subscription into effect. Messages from the log position `index` on reach it live.
     fn hold(&mut self, held: Held, index: u64, out: &mut Vec<Action<M>>) {
         let existed = self.subscriptions.hold(held.clone(), out);
         self.want_retained(&held, existed, index);

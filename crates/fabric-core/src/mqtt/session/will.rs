@@ -8,7 +8,7 @@ use crate::{
     subscriptions::filter,
 };
 
-/// What makes a CONNECT with this will refused, whoever sent it.
+/// Checks a will for the errors that refuse a CONNECT regardless of its sender.
 pub(super) fn check(will: &Will) -> Result<(), Reason> {
     if filter::validate_topic(&will.topic).is_err() || filter::is_share_topic(&will.topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
@@ -28,14 +28,14 @@ pub(super) fn check(will: &Will) -> Result<(), Reason> {
     Ok(())
 }
 
-/// Whether this terminal may not publish to the will's topic.
+/// Returns whether the terminal may not publish to the will's topic.
 pub(super) fn is_denied(will: &Will, grant: &Grant) -> bool {
     filter::is_sys_topic(&will.topic)
         || filter::is_own_topic(&will.topic)
         || !grant.permissions.may_publish(&will.topic)
 }
 
-/// The will as it is kept with the session; `Err`: this terminal may not publish it.
+/// Converts a will to its stored form. Fails if the terminal may not publish it.
 pub(super) fn keep(will: Will, grant: &Grant) -> Result<Kept, Reason> {
     if is_denied(&will, grant) {
         return Err(Reason::NOT_AUTHORIZED);
