@@ -21,7 +21,7 @@ use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
     identity::{Identity, Peer},
-    tls::Shown,
+    tls::ClientCertificate,
     tokens::{self, ApiTokenCache, AuthError, Keyring},
 };
 use raft_store::MachineClock;
@@ -281,7 +281,7 @@ impl Authorizer {
         let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>().and_then(TlsConnectInfo::peer_certs);
         chain.as_ref().and_then(|chain| chain.first()).is_some_and(|own| {
             matches!(Peer::from_certificate(own), Ok(Peer::Node(Identity { roles, .. })) if roles.control)
-                && Shown::of(own).is_some_and(|shown| self.now_ms() / 1_000 <= shown.until_s)
+                && ClientCertificate::of(own).is_some_and(|shown| self.now_ms() / 1_000 <= shown.until_s)
         })
     }
 
@@ -535,7 +535,7 @@ fn operator_until_s(headers: &HeaderMap, extensions: &Extensions) -> Option<u64>
         }
         Peer::Node(_) => return None,
     };
-    Some(Shown::of(certificate)?.until_s.min(told.unwrap_or(u64::MAX)))
+    Some(ClientCertificate::of(certificate)?.until_s.min(told.unwrap_or(u64::MAX)))
 }
 
 fn row_of(token: &str, claims: ApiClaims) -> TokenRow {

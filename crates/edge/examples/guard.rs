@@ -23,8 +23,8 @@ use cluster_proto::{
 };
 use edge::codec::{self, Outgoing};
 use fabric_core::mqtt::{
-    Action, Grant, Matching, MessageHandle as _, Moment, Packet, Permissions, ProtocolVersion, Queued,
-    Session, SessionConfig, Shown,
+    Action, Grant, Matching, MessageHandle as _, Moment, OfferResult, Packet, Permissions, ProtocolVersion,
+    Queued, Session, SessionConfig,
     packet::{Connect, ConnectProperties},
 };
 
@@ -67,7 +67,7 @@ fn guard_fan_out_qos0(terminals: &mut [Session<Outgoing>], message: &Outgoing) -
     let mut bytes = BytesMut::new();
     let mut written = 0;
     for session in terminals {
-        if let Shown::Deliver(delivery) = session.show(AT, message, false, Matching::Any, None) {
+        if let OfferResult::Deliver(delivery) = session.show(AT, message, false, Matching::Any, None) {
             codec::write_delivery(&delivery, session.version(), &mut bytes);
             written += 1;
         }

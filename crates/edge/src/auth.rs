@@ -6,7 +6,7 @@ use std::{collections::HashMap, num::NonZeroU32};
 use cluster_proto::{AppId, EdgeMs, TerminalId, TerminalNo, credential::TerminalClaims};
 use fabric_core::mqtt::{AuthRefusal, Credentials, Denial, Grant, Permissions};
 use net::{
-    tls::Shown,
+    tls::ClientCertificate,
     tokens::{AuthError, TokenCache},
 };
 
@@ -44,7 +44,7 @@ impl Authenticator {
         &mut self,
         shared: &EdgeShared,
         credentials: &Credentials,
-        certified: Option<&Shown>,
+        certified: Option<&ClientCertificate>,
         now_ms: EdgeMs,
         wall_s: u64,
     ) -> Result<Grant, AuthRefusal> {
@@ -178,7 +178,7 @@ fn grant_of(
 }
 
 /// A certificate names a terminal and no app. It is a credential that was issued when it began, and is revoked as one.
-fn by_certificate(shown: &Shown, user_name: Option<&str>) -> Result<Grant, AuthRefusal> {
+fn by_certificate(shown: &ClientCertificate, user_name: Option<&str>) -> Result<Grant, AuthRefusal> {
     let terminal = TerminalId::new(shown.common_name.as_deref().unwrap_or_default())
         .map_err(|_| AuthRefusal::BadCredential)?;
     if !matches!(user_name, None | Some("" | "default")) {
@@ -344,8 +344,12 @@ mod tests {
     {
         let mut fixture = fixture(false);
         let mut ask = |name: &str, user, password| {
-            let shown =
-                Shown { common_name: Some(name.into()), from_s: 1_000, until_s: 2_000, marks: [].into() };
+            let shown = ClientCertificate {
+                common_name: Some(name.into()),
+                from_s: 1_000,
+                until_s: 2_000,
+                marks: [].into(),
+            };
             let credentials = credentials(user, password);
             fixture.authenticator.authenticate(&fixture.shared, &credentials, Some(&shown), EdgeMs(50), 1_500)
         };

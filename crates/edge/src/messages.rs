@@ -19,7 +19,7 @@ use cluster_proto::{
     },
     login::OwnRules,
 };
-use fabric_core::mqtt::{AuthRefusal, Changed, CloseCause, Grant, Kept, Queued, RequestNo};
+use fabric_core::mqtt::{AuthRefusal, Changed, CloseCause, Grant, Queued, RequestNo, RetainedPublish};
 use login::Attempt;
 
 use crate::{codec::Outgoing, metadata::Carried};
@@ -182,7 +182,7 @@ pub(crate) struct BoundPart {
 /// Retained messages, by topic.
 #[derive(Debug)]
 pub(crate) struct RetainedPage {
-    pub(crate) messages: Vec<Kept<Outgoing>>,
+    pub(crate) messages: Vec<RetainedPublish<Outgoing>>,
     /// There may be more after this topic.
     pub(crate) next: Option<String>,
     /// The last push before the page was read; 0 if the leader does not say.

@@ -33,8 +33,8 @@ use cluster_proto::{
 };
 use fabric_core::{
     mqtt::{
-        Action, Grant, Matching, Moment, Packet, Permissions, ProtocolVersion, Queued, Reason, Session,
-        SessionConfig, Shown,
+        Action, Grant, Matching, Moment, OfferResult, Packet, Permissions, ProtocolVersion, Queued, Reason,
+        Session, SessionConfig,
         packet::{Ack, Connect, ConnectProperties, Publish},
     },
     subscriptions::FilterTree,
@@ -151,7 +151,7 @@ fn guard_deliver_qos0(session: &mut Terminal, message: &Arc<Message>) -> u16 {
     let mut delivered = 0;
     for _ in 0..COUNT {
         let shown = black_box(&mut *session).show(AT, message, false, Matching::Any, None);
-        delivered += u16::from(matches!(black_box(shown), Shown::Deliver(_)));
+        delivered += u16::from(matches!(black_box(shown), OfferResult::Deliver(_)));
     }
     delivered
 }

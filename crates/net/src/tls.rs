@@ -315,7 +315,7 @@ fn names(file: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, Certs
 
 /// What counts of a client's certificate, which the handshake has verified.
 #[derive(Clone, Debug)]
-pub struct Shown {
+pub struct ClientCertificate {
     pub common_name: Option<Box<str>>,
     /// Unix seconds.
     pub from_s: u64,
@@ -324,7 +324,7 @@ pub struct Shown {
     pub marks: Box<[u64]>,
 }
 
-impl Shown {
+impl ClientCertificate {
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let name = certificate.subject().iter_common_name().next();

@@ -42,7 +42,7 @@ pub(super) struct Behaviour {
 
 /// A request that waits for the leader, with the index of its terminal.
 #[derive(Clone, Copy, Debug)]
-enum Asked {
+enum PendingRequest {
     Bind { index: u32, bind_no: u32, issued_at: u32 },
     Subscribe(u32),
 }
@@ -62,7 +62,7 @@ pub(super) struct Edge {
     retry_at_ms: EdgeMs,
     /// The Welcome that this edge has yet to respond to, and when it tries next.
     welcomed: Option<(Welcome, EdgeMs)>,
-    asked: HashMap<u64, Asked>,
+    asked: HashMap<u64, PendingRequest>,
     last_bind_no: u32,
     /// The sequence number that covers the receipts of all connections that have ended.
     ended_receipts: u64,
@@ -115,7 +115,9 @@ impl Edge {
         lost.iter().for_each(|index| all.set_feed(index, Feed::Offline));
         lost |= std::mem::take(&mut self.to_connect) | std::mem::take(&mut self.refused);
         let asked = self.asked.drain().map(|(_, asked)| asked);
-        lost.extend(asked.map(|(Asked::Bind { index, .. } | Asked::Subscribe(index))| index));
+        lost.extend(
+            asked.map(|(PendingRequest::Bind { index, .. } | PendingRequest::Subscribe(index))| index),
+        );
         self.ended_receipts = 0;
         self.unacknowledged.clear();
         lost
@@ -211,10 +213,10 @@ impl Edge {
             after_receipts: self.ended_receipts,
             will: None,
         };
-        self.ask(SessionRequestBody::Bind(bind), Asked::Bind { index, bind_no, issued_at });
+        self.ask(SessionRequestBody::Bind(bind), PendingRequest::Bind { index, bind_no, issued_at });
     }
 
-    fn ask(&mut self, body: SessionRequestBody, asked: Asked) {
+    fn ask(&mut self, body: SessionRequestBody, asked: PendingRequest) {
         let request = self.link.request(body).expect("the link keeps any number of requests");
         self.asked.insert(request, asked);
     }
@@ -224,7 +226,7 @@ impl Edge {
         let Some(asked) = self.asked.remove(&request) else { return };
         match (asked, answer) {
             (
-                Asked::Bind { index, bind_no, issued_at },
+                PendingRequest::Bind { index, bind_no, issued_at },
                 SessionAnswer::Reply(
                     Plain(Bound { no: Some(no), epoch, subscriptions, .. })
                     | Rebound(Bound { no: Some(no), epoch, subscriptions, .. }, _),
@@ -238,11 +240,12 @@ impl Edge {
                     self.subscribe(index, all.get(index));
                 }
             }
-            (Asked::Bind { index, .. }, SessionAnswer::Reply(Refused(_))) => {
+            (PendingRequest::Bind { index, .. }, SessionAnswer::Reply(Refused(_))) => {
                 self.refused.insert(index);
                 self.retry_at_ms = self.retry_at_ms.min(now_ms + RETRY_MS);
             }
-            (Asked::Subscribe(_), SessionAnswer::Reply(Changed { .. }) | SessionAnswer::Covered) => {}
+            (PendingRequest::Subscribe(_), SessionAnswer::Reply(Changed { .. }) | SessionAnswer::Covered) => {
+            }
             (asked, answer) => all.fail(format!("the leader responded to {asked:?} with {answer:?}")),
         }
     }
@@ -258,7 +261,7 @@ impl Edge {
             bind_no: terminal.bind_no.into(),
             subscriptions: vec![Subscription { filter, qos: Qos::AtLeastOnce, options: Default::default() }],
         };
-        self.ask(SessionRequestBody::Subscribe(subscribe), Asked::Subscribe(index));
+        self.ask(SessionRequestBody::Subscribe(subscribe), PendingRequest::Subscribe(index));
     }
 
     /// Returns the filter that only this terminal has, if terminals have such filters.

@@ -37,7 +37,7 @@ pub(super) fn ask(
     };
     let refuse = |cx: &mut Context, app, terminal: &TerminalId, issued_at: Option<u64>| {
         // A login without a date is older than any revocation.
-        let shown = denial::Shown { app, terminal, no: None, issued_at: issued_at.unwrap_or(1) };
+        let shown = denial::ProvenCredential { app, terminal, no: None, issued_at: issued_at.unwrap_or(1) };
         let is_bridge = cx.tables.bridge_with(app, terminal).is_some();
         let reason = denial::reason(&cx.tables, &roster.edges, link, &shown);
         cx.out.refuse(link, request, if is_bridge { RefuseReason::NotAuthorized } else { reason });

@@ -27,7 +27,7 @@ use raft_store::{Command, CommandBody, ProposeError};
 use tables::{Applied, Refusal, Standing, Tables};
 
 use super::{
-    bind_queue::{Asked, BindQueue, Job, Key, Stage},
+    bind_queue::{BindQueue, BindRequest, Job, Key, Stage},
     context::Context,
     declined, denial,
     dispatch::Dispatch,
@@ -65,18 +65,18 @@ pub(super) struct Binder<'a> {
 impl Binder<'_> {
     pub(super) fn bind(&mut self, link: LinkId, request: u64, bind: Bind, own_rules: Option<Box<OwnRules>>) {
         let Some((edge, _)) = self.roster.edges.on(link) else { return };
-        self.admit(Asked { link, edge, request, bind, own_rules, ordered: None });
+        self.admit(BindRequest { link, edge, request, bind, own_rules, ordered: None });
     }
 
     /// Handles a new Bind, or one that was postponed or queued.
-    pub(super) fn admit(&mut self, asked: Asked) {
+    pub(super) fn admit(&mut self, asked: BindRequest) {
         if self.roster.edges.on(asked.link).is_none() {
             return;
         }
         let key = (asked.bind.app, asked.bind.terminal.clone());
         let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
         self.drop_unlinked(&key);
-        if let Some(first) = self.queue.line_up(&mut self.cx.out, &key, asked) {
+        if let Some(first) = self.queue.begin_or_queue(&mut self.cx.out, &key, asked) {
             self.begin(&key, first);
         }
     }
@@ -94,7 +94,7 @@ impl Binder<'_> {
     }
 
     /// Handles Binds that were queued as if they arrived now, because they may have to be [postponed](Postponed).
-    fn readmit(&mut self, key: &Key, queued: impl IntoIterator<Item = Asked>) {
+    fn readmit(&mut self, key: &Key, queued: impl IntoIterator<Item = BindRequest>) {
         let has_newer = self.postponed.has(key);
         for asked in queued {
             match has_newer {
@@ -104,10 +104,10 @@ impl Binder<'_> {
         }
     }
 
-    fn begin(&mut self, key: &Key, mut asked: Asked) {
+    fn begin(&mut self, key: &Key, mut asked: BindRequest) {
         let no = self.cx.tables.terminal_no(key.0, &key.1);
         let old = self.roster.binding_of(key.0, &key.1, no).map(|(_, old)| old);
-        if let Some(reason) = self.shuts_out(&asked, old.is_some()) {
+        if let Some(reason) = self.refusal(&asked, old.is_some()) {
             return self.cx.out.refuse(asked.link, asked.request, reason);
         }
         if self.awaits_end(&asked, no) {
@@ -129,7 +129,7 @@ impl Binder<'_> {
     }
 
     /// Returns whether a Bind must be [postponed](Postponed) until the end of the terminal's last connection is logged.
-    fn awaits_end(&self, asked: &Asked, no: Option<TerminalNo>) -> bool {
+    fn awaits_end(&self, asked: &BindRequest, no: Option<TerminalNo>) -> bool {
         let (Some(no), Some(own)) = (no, self.roster.edges.get(asked.edge)) else { return false };
         let will_held_at = self.cx.tables.will_held_at(no, &holder(asked, own.incarnation));
         let edge = will_held_at.and_then(|node| self.roster.edges.get(node));
@@ -140,11 +140,15 @@ impl Binder<'_> {
 
     /// Returns the reason to refuse the connection, if any. A Bind that has waited is checked again before it is bound.
     /// `has_place` means that it replaces a connection of the same terminal, and so needs no room in the quota.
-    fn shuts_out(&self, Asked { link, bind, ordered, .. }: &Asked, has_place: bool) -> Option<RefuseReason> {
+    fn refusal(
+        &self,
+        BindRequest { link, bind, ordered, .. }: &BindRequest,
+        has_place: bool,
+    ) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
         if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
             let Bind { app, ref terminal, no, credential_issued_at: issued_at, .. } = *bind;
-            let shown = denial::Shown { app, terminal, no, issued_at };
+            let shown = denial::ProvenCredential { app, terminal, no, issued_at };
             return Some(denial::reason(&self.cx.tables, &self.roster.edges, *link, &shown));
         }
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
@@ -333,7 +337,7 @@ impl Binder<'_> {
             |id: SessionId| tables.session(no).is_none_or(|it| it.session != id || it.is_remnant());
         // A connection that will not be bound must not leave a new session behind.
         let may_be_bound = |job: &Job| {
-            self.roster.edges.on(job.asked.link).is_some() && self.shuts_out(&job.asked, true).is_none()
+            self.roster.edges.on(job.asked.link).is_some() && self.refusal(&job.asked, true).is_none()
         };
         (has_lost_number || session.is_some_and(has_ended)) && self.queue.get(key).is_some_and(may_be_bound)
     }
@@ -370,7 +374,7 @@ impl Binder<'_> {
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
         let shut_out = match job.stage {
             Stage::Admitted => None,
-            _ => self.shuts_out(&job.asked, old.is_some()),
+            _ => self.refusal(&job.asked, old.is_some()),
         };
         // Too many subscriptions for an old edge. The terminal can resume its session at an upgraded one.
         let too_long = (!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable);
@@ -517,7 +521,13 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
 }
 
 /// Refuses a connection. If its session was already opened, detaches it as if the connection had ended at once.
-fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened, reason: RefuseReason) {
+fn turn_away(
+    out: &mut Output,
+    asked: &BindRequest,
+    life: Incarnation,
+    opened: &Opened,
+    reason: RefuseReason,
+) {
     if opened.session.is_some() {
         let body = CommandBody::DetachSession {
             holder: holder(asked, life),
@@ -531,7 +541,13 @@ fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened
 }
 
 /// Replies to a successful Bind, with subscriptions sent ahead if `in_parts`. See also [`SessionReplyBody::Rebound`].
-fn answer(out: &mut Output, asked: &Asked, mut bound: Bound, in_parts: bool, leftovers: Option<Leftovers>) {
+fn answer(
+    out: &mut Output,
+    asked: &BindRequest,
+    mut bound: Bound,
+    in_parts: bool,
+    leftovers: Option<Leftovers>,
+) {
     let subscriptions = &mut bound.subscriptions;
     while in_parts && subscriptions.len() > SUBSCRIPTIONS_PER_PART_MAX {
         let part = subscriptions.split_off(subscriptions.len() - SUBSCRIPTIONS_PER_PART_MAX);
@@ -544,7 +560,7 @@ fn answer(out: &mut Output, asked: &Asked, mut bound: Bound, in_parts: bool, lef
     out.reply(asked.link, asked.request, reply);
 }
 
-fn holder(asked: &Asked, incarnation: Incarnation) -> Holder {
+fn holder(asked: &BindRequest, incarnation: Incarnation) -> Holder {
     let Bind { app, ref terminal, bind_no, .. } = asked.bind;
     Holder { app, terminal: terminal.clone(), edge: asked.edge, incarnation, bind_no }
 }

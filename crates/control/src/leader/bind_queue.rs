@@ -32,7 +32,7 @@ pub(super) type Key = (AppId, TerminalId);
 
 /// A Bind request, with the link and request id for its reply.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct BindRequest {
     pub(super) link: LinkId,
     pub(super) edge: NodeId,
     pub(super) request: u64,
@@ -43,7 +43,7 @@ pub(super) struct Asked {
     pub(super) ordered: Option<(Epoch, LinkId)>,
 }
 
-impl Asked {
+impl BindRequest {
     fn own_receipts(&self) -> (NodeId, u64) {
         (self.edge, self.bind.after_receipts)
     }
@@ -52,9 +52,9 @@ impl Asked {
 /// The Bind in progress for one terminal. Other modules only read it until it is finished.
 #[derive(Debug)]
 pub(super) struct Job {
-    pub(super) asked: Asked,
+    pub(super) asked: BindRequest,
     /// The Bind queued behind this one.
-    pub(super) next: Option<Asked>,
+    pub(super) next: Option<BindRequest>,
     pub(super) stage: Stage,
     /// The deliveries that the old connection had written and the terminal had not acknowledged.
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
@@ -145,7 +145,12 @@ impl BindQueue {
     }
 
     /// Returns the Bind if it may begin; otherwise it waits behind the one under way.
-    pub(super) fn line_up(&mut self, out: &mut Output, key: &Key, asked: Asked) -> Option<Asked> {
+    pub(super) fn begin_or_queue(
+        &mut self,
+        out: &mut Output,
+        key: &Key,
+        asked: BindRequest,
+    ) -> Option<BindRequest> {
         let Some(job) = self.jobs.get_mut(key) else { return Some(asked) };
         if let Some(displaced) = job.next.replace(asked) {
             out.refuse(displaced.link, displaced.request, RefuseReason::Stale);
@@ -154,7 +159,7 @@ impl BindQueue {
     }
 
     /// Starts a Bind, and returns whether it need not wait. `old` is the binding that its edge was asked to close.
-    pub(super) fn begin(&mut self, now: Now, key: &Key, asked: Asked, old: Option<Binding>) -> bool {
+    pub(super) fn begin(&mut self, now: Now, key: &Key, asked: BindRequest, old: Option<Binding>) -> bool {
         let (edge, seq) = asked.own_receipts();
         let stage = match old {
             Some(old) => {

@@ -7,7 +7,7 @@ use tables::{Standing, Tables};
 use super::{edges::Edges, event::LinkId};
 
 /// A credential that a client has proven.
-pub(super) struct Shown<'a> {
+pub(super) struct ProvenCredential<'a> {
     pub(super) app: AppId,
     pub(super) terminal: &'a TerminalId,
     /// The number in a credential of this cluster.
@@ -17,8 +17,13 @@ pub(super) struct Shown<'a> {
 }
 
 /// Why a client is not authorized, as exactly as it may be told and as the link can say.
-pub(super) fn reason(tables: &Tables, edges: &Edges, link: LinkId, shown: &Shown<'_>) -> RefuseReason {
-    let Shown { app, terminal, no, issued_at } = *shown;
+pub(super) fn reason(
+    tables: &Tables,
+    edges: &Edges,
+    link: LinkId,
+    shown: &ProvenCredential<'_>,
+) -> RefuseReason {
+    let ProvenCredential { app, terminal, no, issued_at } = *shown;
     if issued_at == 0 || !edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_3)) {
         return RefuseReason::NotAuthorized;
     }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_proto::link::RefuseReason;
 
 use super::{
-    bind_queue::{Asked, Key},
+    bind_queue::{BindRequest, Key},
     context::Context,
     edges::Edge,
     output::Output,
@@ -26,7 +26,7 @@ const RETRIED_TOGETHER_MAX: usize = 64;
 /// At most one for each terminal, and no more than edges may have under way.
 #[derive(Debug, Default)]
 pub(super) struct Postponed {
-    binds: BTreeMap<Key, Asked>,
+    binds: BTreeMap<Key, BindRequest>,
     due: VecDeque<Key>,
 }
 
@@ -38,8 +38,8 @@ impl Postponed {
         cx: &mut Context,
         roster: &Roster,
         key: &Key,
-        asked: Asked,
-    ) -> Option<Asked> {
+        asked: BindRequest,
+    ) -> Option<BindRequest> {
         let must_wait = is_being_restored(cx, roster, key);
         if self.has(key) && (must_wait || !has_session(cx, roster, key, &asked)) {
             self.refuse_older(&mut cx.out, key);
@@ -52,7 +52,7 @@ impl Postponed {
     }
 
     /// Keeps a Bind until the next tick, or until [`Self::retry`].
-    pub(super) fn insert(&mut self, out: &mut Output, key: &Key, asked: Asked) {
+    pub(super) fn insert(&mut self, out: &mut Output, key: &Key, asked: BindRequest) {
         self.refuse_older(out, key);
         self.binds.insert(key.clone(), asked);
     }
@@ -81,7 +81,7 @@ impl Postponed {
     }
 
     /// Some of the Binds that are to be retried.
-    pub(super) fn next_turn(&mut self) -> Vec<Asked> {
+    pub(super) fn next_turn(&mut self) -> Vec<BindRequest> {
         let some = self.due.len().min(RETRIED_TOGETHER_MAX);
         self.due.drain(..some).filter_map(|key| self.binds.remove(&key)).collect()
     }
@@ -104,7 +104,7 @@ fn is_being_restored(cx: &Context, roster: &Roster, key: &Key) -> bool {
 }
 
 /// Whether the session was already opened for this Bind's connection.
-fn has_session(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool {
+fn has_session(cx: &Context, roster: &Roster, key: &Key, asked: &BindRequest) -> bool {
     let session = cx.tables.terminal_no(key.0, &key.1).and_then(|no| cx.tables.session(no));
     session.zip(roster.edges.get(asked.edge)).is_some_and(|(session, edge)| {
         (session.edge, session.incarnation, session.bind_no)

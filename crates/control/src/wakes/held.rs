@@ -14,7 +14,7 @@ const REVIEWED_PER_ROUND: u64 = 65_536;
 const JOB_COST: u64 = 128;
 
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HeldJobs {
     /// Bounded by the app's stored pushes.
     pub(super) jobs: BTreeMap<PushId, TerminalSet>,
     /// Jobs whose push was settled or withdrawn while they were held.

@@ -28,7 +28,7 @@ use wake::{
     schedule::{Batch, JobKey, LOST, Schedule},
 };
 
-use self::{claims::Claim, held::Held, results::Results};
+use self::{claims::Claim, held::HeldJobs, results::Results};
 
 const JOBS_PER_ROUND: usize = 1_024;
 const ROUTED_PER_ROUND: u64 = 4_096;
@@ -80,7 +80,7 @@ pub struct WakeSender {
     app: AppId,
     settings: WakeAppRow,
     schedule: Schedule,
-    held: Held,
+    held: HeldJobs,
     /// When the last round began.
     now_ms: u64,
     /// All jobs up to this id have entered the schedule.
@@ -106,7 +106,7 @@ impl WakeSender {
             app,
             schedule,
             settings,
-            held: Held::default(),
+            held: HeldJobs::default(),
             now_ms: 0,
             loaded_upto: PushId(0),
             sweep_at_ms: 0,

@@ -12,7 +12,7 @@ use crate::messages::{Asker, ConnId, ToShard};
 
 #[derive(Debug, Default)]
 pub(super) struct Delays {
-    held: foldhash::HashMap<ConnId, Held>,
+    held: foldhash::HashMap<ConnId, DelayedResults>,
     /// The keys of `held`, by the end of their delay.
     ends: BTreeMap<End, ConnId>,
     begun: u64,
@@ -22,7 +22,7 @@ pub(super) struct Delays {
 type End = (EdgeMs, u64);
 
 #[derive(Debug)]
-struct Held {
+struct DelayedResults {
     end: End,
     answers: Vec<(Asker, PublishResult)>,
 }
@@ -45,7 +45,7 @@ impl Delays {
         self.held.entry(conn).or_insert_with(|| {
             self.begun += 1;
             self.ends.insert((until_ms, self.begun), conn);
-            Held { end: (until_ms, self.begun), answers: Vec::new() }
+            DelayedResults { end: (until_ms, self.begun), answers: Vec::new() }
         });
     }
 
@@ -69,7 +69,7 @@ impl Delays {
 
     /// Must precede the order to close a connection, whose terminal would otherwise repeat the stored messages.
     pub(super) fn end(&mut self, ports: &mut Ports, conn: ConnId) {
-        let Some(Held { end, answers }) = self.held.remove(&conn) else { return };
+        let Some(DelayedResults { end, answers }) = self.held.remove(&conn) else { return };
         self.ends.remove(&end);
         ports.push(conn.shard, ToShard::PublishedAll(answers));
     }

@@ -8,7 +8,7 @@ use cluster_proto::{
 };
 use fabric_core::{
     link::{EdgeLink, SessionAnswer},
-    mqtt::{Kept, RequestNo},
+    mqtt::{RequestNo, RetainedPublish},
 };
 
 use super::{bindings::Bindings, context::Context, payloads::Payloads};
@@ -90,8 +90,8 @@ impl RetainedAsks {
     }
 }
 
-fn kept(link: &EdgeLink, payloads: &mut Payloads, retained: RetainedMessage) -> Kept<Outgoing> {
+fn kept(link: &EdgeLink, payloads: &mut Payloads, retained: RetainedMessage) -> RetainedPublish<Outgoing> {
     let RetainedMessage { id, message, expires_at_ms } = retained;
     let expires_at_ms = expires_at_ms.map(|expires| link.leader_clock().edge_ms(expires));
-    Kept { id, message: payloads.retained(id, message), expires_at_ms }
+    RetainedPublish { id, message: payloads.retained(id, message), expires_at_ms }
 }

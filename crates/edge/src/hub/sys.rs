@@ -5,7 +5,7 @@ use cluster_proto::{
     link::{Order, Stats},
 };
 use fabric_core::{
-    mqtt::Kept,
+    mqtt::RetainedPublish,
     subscriptions::filter,
     sys::{SysTopics, Values},
 };
@@ -60,13 +60,13 @@ impl Sys {
         cluster: Stats,
         app: AppId,
         filter: &str,
-    ) -> Vec<Kept<Outgoing>> {
+    ) -> Vec<RetainedPublish<Outgoing>> {
         if self.interval_ms == 0 {
             return Vec::new();
         }
         let values = self.topics.values(cx.now_ms, own_stats(cx), cluster);
         // They have QoS 0, so no session resumes them by their id.
-        let kept = |message| Kept { id: PushId::retained(0), message, expires_at_ms: None };
+        let kept = |message| RetainedPublish { id: PushId::retained(0), message, expires_at_ms: None };
         messages(app, &values, filter).map(kept).collect()
     }
 }

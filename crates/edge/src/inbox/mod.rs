@@ -27,7 +27,7 @@ use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::{Request, Response, body::Incoming, header::ORIGIN, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use metrics::counter;
-use net::tls::Shown;
+use net::tls::ClientCertificate;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Semaphore, SemaphorePermit, mpsc, oneshot},
@@ -57,7 +57,7 @@ pub(crate) struct Forward {
 /// The other end of a connection.
 pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
-    pub(crate) certificate: Option<Shown>,
+    pub(crate) certificate: Option<ClientCertificate>,
     /// See [`net::tls::Terminals::rules_no`].
     pub(crate) tls_rules_no: Option<u32>,
 }

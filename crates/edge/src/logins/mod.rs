@@ -30,7 +30,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Grant, rules};
 use login::Chain;
-use net::tls::Shown;
+use net::tls::ClientCertificate;
 use tokio::sync::watch;
 
 use self::generation::Generation;
@@ -122,7 +122,7 @@ pub(crate) fn is_by_certificate(grant: &Grant) -> bool {
 }
 
 impl Policy {
-    pub(crate) fn is_revoked(&self, shown: Option<&Shown>) -> bool {
+    pub(crate) fn is_revoked(&self, shown: Option<&ClientCertificate>) -> bool {
         shown.is_some_and(|shown| login::certificate::is_revoked(&self.revoked, &shown.marks))
     }
 

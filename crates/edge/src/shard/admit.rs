@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cluster_proto::{AppId, TerminalNo, link::UnbindReason, rows::Attributes};
 use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Denial, Grant};
 use login::Attempt;
-use net::tls::Shown;
+use net::tls::ClientCertificate;
 
 use super::{Shard, Transport};
 use crate::{
@@ -216,7 +216,7 @@ impl<T: Transport> Shard<T> {
         Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
     }
 
-    pub(super) fn shown(&self, slot: u32) -> Option<&Shown> {
+    pub(super) fn shown(&self, slot: u32) -> Option<&ClientCertificate> {
         self.connections.get(slot as usize)?.socket.certificate()
     }
 

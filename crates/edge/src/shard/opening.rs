@@ -12,7 +12,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use cluster_proto::EdgeMs;
-use net::tls::{Cause, Failure, Shown, TlsSlot};
+use net::tls::{Cause, ClientCertificate, Failure, TlsSlot};
 use rustls::ServerConnection;
 use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 
@@ -201,7 +201,7 @@ impl Entrance {
 
     async fn serve_inbox(&self, InboxConnection { tcp, tls, tls_rules_no, unread, place }: InboxConnection) {
         let stream = Stream::new(Nonblocking(&tcp), tls);
-        let certificate = Shown::of_chain(stream.certificates());
+        let certificate = ClientCertificate::of_chain(stream.certificates());
         self.inbox_server
             .serve(HttpStream { stream, unread }, Peer { address: place.peer(), certificate, tls_rules_no })
             .await;

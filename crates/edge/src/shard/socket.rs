@@ -25,7 +25,7 @@ pub(crate) struct Socket {
     /// The WebSocket comes through an HTTP proxy.
     pub(super) is_proxied: bool,
     /// The certificate the terminal showed.
-    certificate: Option<Box<tls::Shown>>,
+    certificate: Option<Box<tls::ClientCertificate>>,
     /// The rules for client certificates that the TLS handshake has followed, if there was one.
     pub(super) tls_rules_no: u32,
     /// Held for as long as the connection lives.
@@ -41,7 +41,7 @@ impl Socket {
         frame_len_max: Option<u64>,
     ) -> Self {
         let stream = Stream::new(Tcp::new(tcp), tls);
-        let certificate = tls::Shown::of_chain(stream.certificates()).map(Box::new);
+        let certificate = tls::ClientCertificate::of_chain(stream.certificates()).map(Box::new);
         let websocket = frame_len_max.map(|len| Box::new(WebSocket::new(len)));
         // What came with the end of a handshake is in TLS already.
         let has_more = stream.tls.is_some();
@@ -67,7 +67,7 @@ impl Transport for Socket {
         self.place.peer()
     }
 
-    fn certificate(&self) -> Option<&tls::Shown> {
+    fn certificate(&self) -> Option<&tls::ClientCertificate> {
         self.certificate.as_deref()
     }
 

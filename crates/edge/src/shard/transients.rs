@@ -1,7 +1,7 @@
 //! Shows messages without status to the subscribers of this shard: QoS 0 messages, and pushes for best-effort subscribers.
 
 use cluster_proto::{EdgeMs, PushId, TerminalNo, TerminalSet, link::Order};
-use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Shown};
+use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, OfferResult};
 
 use super::{Shard, TRANSIENT_ROOM, Transport, burst::Transient};
 use crate::{
@@ -117,16 +117,16 @@ impl<T: Transport> Shard<T> {
                 continue;
             }
             match connection.session.show(at, message, own, matching, *expires_at_ms) {
-                Shown::Deliver(delivery) => {
+                OfferResult::Deliver(delivery) => {
                     if self.is_traced {
                         self.trace_shown(slot, &delivery);
                     }
                     self.put_delivery(slot, &delivery);
                     self.mark_dirty(slot);
                 }
-                Shown::Dropped => dropped += 1,
-                Shown::NotWanted => {}
-                Shown::Later => self.show_later(slot, transient, matching),
+                OfferResult::Dropped => dropped += 1,
+                OfferResult::NotWanted => {}
+                OfferResult::Later => self.show_later(slot, transient, matching),
             }
         }
         if dropped > 0 {

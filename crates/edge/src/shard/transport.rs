@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr};
 
 use bytes::BytesMut;
-use net::tls::Shown;
+use net::tls::ClientCertificate;
 use rustls::pki_types::CertificateDer;
 
 use crate::listener::Kind;
@@ -33,7 +33,7 @@ pub trait Transport {
     fn is_writable(&self) -> bool;
 
     /// Returns the terminal's verified certificate.
-    fn certificate(&self) -> Option<&Shown> {
+    fn certificate(&self) -> Option<&ClientCertificate> {
         None
     }
 

@@ -61,7 +61,7 @@ struct Share {
     open: BTreeSet<TerminalNo>,
     /// The member that was served last, after which the round-robin continues.
     last: TerminalNo,
-    held: BTreeMap<PushId, Held>,
+    held: BTreeMap<PushId, HeldPush>,
     /// The pushes that came back from a member, which are given first, each with whether it may have been written.
     returned: BTreeMap<PushId, bool>,
     /// The push up to which the share's owed pushes have been read from the tables.
@@ -71,7 +71,7 @@ struct Share {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct HeldPush {
     member: TerminalNo,
     granted: Qos,
     /// Whether the start of the push's QoS 2 exchange is committed.
@@ -286,7 +286,7 @@ impl ShareTurns {
     /// Lets the share itself hold a push in place of its member, whose number a new connection needs.
     pub fn hold_in_place(&mut self, share: TerminalNo, push: PushId) {
         if let Some(held) = self.unhold(share, push) {
-            self.hold(share, push, Held { member: share, place: Place::Taken, ..held });
+            self.hold(share, push, HeldPush { member: share, place: Place::Taken, ..held });
         }
     }
 
@@ -377,7 +377,7 @@ impl ShareTurns {
         self.hold(
             share,
             push,
-            Held { member, granted, begun: false, dup, assignment: None, place: Place::Taken },
+            HeldPush { member, granted, begun: false, dup, assignment: None, place: Place::Taken },
         );
         Some(Given { member, granted, dup })
     }
@@ -476,7 +476,7 @@ impl ShareTurns {
         self.hold(
             share,
             push,
-            Held { member, granted, begun, dup: true, assignment: None, place: Place::Taken },
+            HeldPush { member, granted, begun, dup: true, assignment: None, place: Place::Taken },
         );
         true
     }
@@ -583,7 +583,7 @@ impl ShareTurns {
         self.shares.entry(share).or_insert_with(Share::new)
     }
 
-    fn hold(&mut self, share: TerminalNo, push: PushId, held: Held) {
+    fn hold(&mut self, share: TerminalNo, push: PushId, held: HeldPush) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.held.insert(push, held);
             let m = self.members.entry(held.member).or_default();
@@ -597,7 +597,7 @@ impl ShareTurns {
     }
 
     /// Removes a push from its holder, which frees a place in the holder's window and unpauses it.
-    fn unhold(&mut self, share: TerminalNo, push: PushId) -> Option<Held> {
+    fn unhold(&mut self, share: TerminalNo, push: PushId) -> Option<HeldPush> {
         let held = self.shares.get_mut(&share)?.held.remove(&push)?;
         if let Some(m) = self.members.get_mut(&held.member) {
             m.held.remove(&(push, share));

@@ -360,7 +360,7 @@ pub struct Incoming {
 
 /// A retained message for a new subscription.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Kept<M> {
+pub struct RetainedPublish<M> {
     /// See [`PushId::retained`].
     pub id: PushId,
     /// The retained message.

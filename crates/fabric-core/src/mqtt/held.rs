@@ -13,7 +13,7 @@ pub(super) const SEARCHED_MAX: usize = 32;
 
 /// A subscription that is in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct ActiveSubscription {
     /// The filter as subscribed, including the `$share/NAME/` of a shared subscription.
     pub(super) filter: Box<str>,
     /// The offset of the plain filter in `filter`.
@@ -26,7 +26,7 @@ pub(super) struct Held {
     share: Option<TerminalNo>,
 }
 
-impl Held {
+impl ActiveSubscription {
     pub(super) fn new(filter: String, qos: Qos, options: SubscriptionOptions, best_effort: bool) -> Self {
         let plain_at = match filter::validate_filter(&filter) {
             Ok(Filter::Shared { filter: plain, .. }) => filter.len() - plain.len(),
@@ -89,7 +89,7 @@ pub(super) struct View {
 /// All subscriptions of a session.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriptions {
-    held: Vec<Held>,
+    held: Vec<ActiveSubscription>,
     /// Whether deliveries must examine each subscription: some have options, or best-effort and replicated ones mix.
     look_at_each: bool,
     index: Option<Box<Index>>,
@@ -112,13 +112,13 @@ struct Kinds {
 }
 
 impl Kinds {
-    fn of(all: &[Held]) -> Self {
+    fn of(all: &[ActiveSubscription]) -> Self {
         let mut kinds = Self::default();
         all.iter().for_each(|held| kinds.count(held, 1));
         kinds
     }
 
-    fn count(&mut self, held: &Held, by: i32) {
+    fn count(&mut self, held: &ActiveSubscription, by: i32) {
         self.best_effort += by * i32::from(held.best_effort);
         self.replicated += by * i32::from(!held.best_effort && !held.is_shared());
         self.special += by * i32::from(held.is_special());
@@ -130,11 +130,11 @@ impl Subscriptions {
         self.held.len()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Held> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ActiveSubscription> {
         self.held.iter()
     }
 
-    pub(super) fn get(&self, filter: &str) -> Option<&Held> {
+    pub(super) fn get(&self, filter: &str) -> Option<&ActiveSubscription> {
         self.held.get(self.place(filter)?)
     }
 
@@ -145,7 +145,7 @@ impl Subscriptions {
         }
     }
 
-    fn add(&mut self, held: Held) {
+    fn add(&mut self, held: ActiveSubscription) {
         if self.index.is_none() && self.held.len() == SEARCHED_MAX {
             let mut places = FilterTree::new();
             for (place, held) in self.held.iter().enumerate() {
@@ -163,7 +163,7 @@ impl Subscriptions {
         self.held.push(held);
     }
 
-    fn take(&mut self, filter: &str) -> Option<Held> {
+    fn take(&mut self, filter: &str) -> Option<ActiveSubscription> {
         let place = self.place(filter)?;
         let Some(index) = &mut self.index else { return Some(self.held.remove(place)) };
         let held = self.held.swap_remove(place);
@@ -176,12 +176,12 @@ impl Subscriptions {
     }
 
     /// Adds a subscription, replacing one with the same filter ([MQTT-3.8.4-3]). Returns whether there was one.
-    pub(super) fn hold<M>(&mut self, held: Held, out: &mut Vec<Action<M>>) -> bool {
+    pub(super) fn hold<M>(&mut self, held: ActiveSubscription, out: &mut Vec<Action<M>>) -> bool {
         let filter = held.filter.clone();
         let best_effort = held.best_effort;
         let shared = held.is_shared();
         let old = self.take(&filter);
-        self.add(Held { share: old.as_ref().and_then(|old| old.share), ..held });
+        self.add(ActiveSubscription { share: old.as_ref().and_then(|old| old.share), ..held });
         let replaced = old.map(|old| old.best_effort);
         self.look();
         // A push for a share names its member, so the caller's index needs no shared subscriptions.
@@ -315,7 +315,7 @@ impl Subscriptions {
         &'a self,
         message: &'a Message,
         own: bool,
-    ) -> impl Iterator<Item = &'a Held> + use<'a> {
+    ) -> impl Iterator<Item = &'a ActiveSubscription> + use<'a> {
         let mut found = Vec::new();
         let searched = match &self.index {
             Some(index) => {
@@ -333,8 +333,8 @@ impl Subscriptions {
 
     /// Returns the shared subscription through which a share's push arrived. Deliveries name a share only by number,
     /// and the session learns that number when just one of its shared subscriptions can be meant.
-    fn member(&mut self, topic: &str, shared: Shared) -> Option<&Held> {
-        let candidates = |held: &Held| held.is_shared() && held.matches(topic);
+    fn member(&mut self, topic: &str, shared: Shared) -> Option<&ActiveSubscription> {
+        let candidates = |held: &ActiveSubscription| held.is_shared() && held.matches(topic);
         let known = self.held.iter().position(|held| held.share == Some(shared.share) && candidates(held));
         if let Some(place) = known {
             return self.held.get(place);
@@ -362,7 +362,7 @@ pub(super) fn is_own(message: &Message, no: Option<TerminalNo>) -> bool {
     no.is_some() && message.publisher == no
 }
 
-fn view<'a>(message: &Message, from: impl IntoIterator<Item = &'a Held>) -> View {
+fn view<'a>(message: &Message, from: impl IntoIterator<Item = &'a ActiveSubscription>) -> View {
     let mut identifiers = Vec::new();
     let mut retain = false;
     for held in from {
@@ -396,7 +396,10 @@ mod tests {
         let mut subscriptions = Subscriptions::default();
         for (filter, qos, identifier) in filters {
             let options = SubscriptionOptions { identifier: Some(*identifier), ..Default::default() };
-            subscriptions.hold::<()>(Held::new((*filter).to_owned(), *qos, options, false), &mut Vec::new());
+            subscriptions.hold::<()>(
+                ActiveSubscription::new((*filter).to_owned(), *qos, options, false),
+                &mut Vec::new(),
+            );
         }
         subscriptions
     }

@@ -22,12 +22,12 @@ mod session;
 pub mod size;
 
 pub use action::{
-    Action, Alias, Close, Credentials, Delivery, Grant, Incoming, Kept, LoggedIn, MessageHandle, Moment,
-    Queued, RequestNo, Shared,
+    Action, Alias, Close, Credentials, Delivery, Grant, Incoming, LoggedIn, MessageHandle, Moment, Queued,
+    RequestNo, RetainedPublish, Shared,
 };
 pub use held::Matching;
 pub use keep_alive::credit;
 pub use packet::{Malformed, Packet, ProtocolVersion};
 pub use permissions::Permissions;
 pub use reason::{AuthRefusal, CloseCause, Denial, Reason};
-pub use session::{AUTH_METHOD, Changed, Session, SessionConfig, Shown};
+pub use session::{AUTH_METHOD, Changed, OfferResult, Session, SessionConfig};

@@ -206,7 +206,7 @@ impl World {
     fn show(&mut self) {
         let news = message(Qos::AtMostOnce);
         let shown = self.terminal.session.show(self.terminal.at(), &news, false, Matching::Any, None);
-        assert!(!self.closed || shown == Shown::NotWanted);
+        assert!(!self.closed || shown == OfferResult::NotWanted);
     }
 
     /// Nothing that is asked for again is answered on another link.
@@ -298,7 +298,7 @@ impl World {
             Action::AwaitReceipts(request) => session.handle_recorded(at, request, out),
             Action::Retained { request, after, .. } => {
                 let message = Arc::new(Message { retain: true, ..(*message(QOS2)).clone() });
-                let kept = Kept { id: PushId::retained(1), message, expires_at_ms: None };
+                let kept = RetainedPublish { id: PushId::retained(1), message, expires_at_ms: None };
                 let more = after.is_none().then(|| "news/today".to_owned());
                 let page = if ok { Ok((vec![kept; n], more)) } else { Err(RefuseReason::Unavailable) };
                 session.handle_retained(at, request, page, out);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 pub use crate::mqtt::{
-    AUTH_METHOD, Action, Alias, AuthRefusal, Changed, Close, CloseCause, Delivery, Grant, Kept, Malformed,
-    Matching, Moment, Packet, Permissions, ProtocolVersion, Queued, Reason, RequestNo, Session,
-    SessionConfig, Shared, Shown,
+    AUTH_METHOD, Action, Alias, AuthRefusal, Changed, Close, CloseCause, Delivery, Grant, Malformed,
+    Matching, Moment, OfferResult, Packet, Permissions, ProtocolVersion, Queued, Reason, RequestNo,
+    RetainedPublish, Session, SessionConfig, Shared,
     packet::{
         Ack, Auth, ConnAck, Connect, ConnectProperties, Disconnect, Publish, Subscribe, SubscribeFilter,
         Unsubscribe, Will,
@@ -397,8 +397,8 @@ pub fn deliveries(out: &[Out]) -> Vec<&Delivery<Arc<Message>>> {
 }
 
 /// What is written of a message without status.
-pub fn shown(shown: Shown<'_, Arc<Message>>) -> Delivery<&Arc<Message>> {
-    let Shown::Deliver(delivery) = shown else { panic!("it is not written: {shown:?}") };
+pub fn shown(shown: OfferResult<'_, Arc<Message>>) -> Delivery<&Arc<Message>> {
+    let OfferResult::Deliver(delivery) = shown else { panic!("it is not written: {shown:?}") };
     delivery
 }
 

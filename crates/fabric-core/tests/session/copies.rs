@@ -166,12 +166,12 @@ fn no_message_without_status_overtakes_the_copies_of_an_earlier_one() {
     let mut terminal = live(connect(V5), passing(&[(1, QOS0), (2, QOS0)]));
     terminal.room = 1;
     let (both, one) = (message(QOS0), message_on("news/old", QOS0));
-    assert_eq!(terminal.session.show(terminal.at(), &both, false, Matching::Any, None), Shown::Later);
+    assert_eq!(terminal.session.show(terminal.at(), &both, false, Matching::Any, None), OfferResult::Later);
     let out = terminal.answer(|session, at, out| {
         session.show_later(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
     });
     assert_eq!(copies(&out), [(2, QOS0, 0)]);
-    assert_eq!(terminal.session.show(terminal.at(), &one, false, Matching::Any, None), Shown::Later);
+    assert_eq!(terminal.session.show(terminal.at(), &one, false, Matching::Any, None), OfferResult::Later);
     let out = terminal.writable();
     assert_eq!((copies(&out), outcomes(&out)), (vec![(1, QOS0, 0)], vec![]));
     shown(terminal.session.show(terminal.at(), &one, false, Matching::Any, None));
@@ -222,7 +222,7 @@ fn a_qos_0_message_that_waits_for_a_retained_one_passes_no_push() {
     terminal.answer(|session, at, out| {
         session.show_later(at, &other, (false, Matching::Any), (order, None), out)
     });
-    let kept = Kept { id: PushId::retained(1), message: Arc::clone(&other), expires_at_ms: None };
+    let kept = RetainedPublish { id: PushId::retained(1), message: Arc::clone(&other), expires_at_ms: None };
     let mut out =
         terminal.answer(|session, at, out| session.handle_retained(at, asked, Ok((vec![kept], None)), out));
     out.extend(terminal.recorded(begin));

@@ -9,13 +9,13 @@ use cluster_proto::{
 
 use super::support::*;
 
-type Page = Result<(Vec<Kept<Arc<Message>>>, Option<String>), RefuseReason>;
+type Page = Result<(Vec<RetainedPublish<Arc<Message>>>, Option<String>), RefuseReason>;
 
 const ID: u64 = 5;
 
-fn kept(topic: &str, qos: Qos) -> Kept<Arc<Message>> {
+fn kept(topic: &str, qos: Qos) -> RetainedPublish<Arc<Message>> {
     let message = Arc::new(Message { retain: true, ..(*message_on(topic, qos)).clone() });
-    Kept { id: PushId::retained(ID), message, expires_at_ms: None }
+    RetainedPublish { id: PushId::retained(ID), message, expires_at_ms: None }
 }
 
 fn page(terminal: &mut Terminal, request: RequestNo, page: Page) -> Vec<Out> {
@@ -121,7 +121,7 @@ fn what_expired_meanwhile_is_not_sent_and_the_rest_says_what_is_left() {
     let mut terminal = Terminal::passing(V5);
     let out = terminal.subscribed(plain("#", QOS0));
     terminal.now = EdgeMs(10_000);
-    let expiring = |at_ms| Kept { expires_at_ms: Some(EdgeMs(at_ms)), ..kept("a", QOS0) };
+    let expiring = |at_ms| RetainedPublish { expires_at_ms: Some(EdgeMs(at_ms)), ..kept("a", QOS0) };
     let out = page(&mut terminal, asked(&out), Ok((vec![expiring(10_000), expiring(12_000)], None)));
     assert_eq!(deliveries(&out).iter().map(|delivery| delivery.expiry_s).collect::<Vec<_>>(), [Some(2)]);
 }
@@ -136,7 +136,7 @@ fn no_local_leaves_out_what_the_terminal_kept_itself() {
     let out = page(
         &mut terminal,
         asked(&out),
-        Ok((vec![Kept { message: own, ..kept("a", QOS0) }, kept("a", QOS0)], None)),
+        Ok((vec![RetainedPublish { message: own, ..kept("a", QOS0) }, kept("a", QOS0)], None)),
     );
     assert_eq!(deliveries(&out).len(), 1);
 }
@@ -449,7 +449,7 @@ fn a_qos_0_message_without_a_position_waits_for_the_retained_message_too() {
     let (mut terminal, request) = fetching(Terminal::passing(V5), QOS0);
     let message = message_on("news/a", QOS0);
     let shown = terminal.session.show(terminal.at(), &message, false, Matching::Any, None);
-    assert!(matches!(shown, Shown::Later));
+    assert!(matches!(shown, OfferResult::Later));
     terminal.answer(|session, at, out| {
         session.show_later(at, &message, (false, Matching::Any), (Order::default(), None), out)
     });
@@ -476,7 +476,7 @@ fn the_next_page_is_requested_when_the_last_expires_without_a_lease() {
     live(&mut terminal, 1, "news/c");
     terminal.room = 0;
     let expires_at_ms = terminal.at().ms + 1_000;
-    let brief = Kept { expires_at_ms: Some(expires_at_ms), ..kept("news/a", QOS1) };
+    let brief = RetainedPublish { expires_at_ms: Some(expires_at_ms), ..kept("news/a", QOS1) };
     assert_eq!(page(&mut terminal, request, Ok((vec![brief], Some("news/b".to_owned())))), []);
     let out = terminal.answer(|session, mut at, out| {
         at.ms = expires_at_ms;

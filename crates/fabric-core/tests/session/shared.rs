@@ -173,7 +173,7 @@ fn a_qos_0_message_is_shown_to_the_member_that_was_chosen() {
     let (news, other): (Arc<Message>, _) = (message(QOS0), message_on("other", QOS0));
     let mut show = |message, matching| terminal.session.show(terminal.at(), message, false, matching, None);
     assert_eq!(*shown(show(&news, Matching::Shared)).subscription_ids, [5]);
-    assert_eq!(show(&other, Matching::Shared), Shown::NotWanted);
+    assert_eq!(show(&other, Matching::Shared), OfferResult::NotWanted);
     let plain = shown(show(&news, Matching::Any));
     assert_eq!(*plain.subscription_ids, [99], "and to plain subscriptions without the share");
 }

@@ -12,7 +12,7 @@ fn a_message_without_status_is_shown_once_or_dropped() {
     let delivery = shown(show(&mut terminal));
     assert_eq!((delivery.message, delivery.qos, delivery.packet_id), (&news, QOS0, 0));
     terminal.room = 0;
-    assert_eq!(show(&mut terminal), Shown::Dropped);
+    assert_eq!(show(&mut terminal), OfferResult::Dropped);
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn subscription_identifiers_come_back_and_no_local_is_kept() {
     let news = message(QOS0);
     let mut show = |own| terminal.session.show(terminal.at(), &news, own, Matching::Any, None);
     assert_eq!(*shown(show(false)).subscription_ids, [11, 12]);
-    assert_eq!(show(true), Shown::NotWanted);
+    assert_eq!(show(true), OfferResult::NotWanted);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_push_that_comes_with_its_status_is_not_shown_beside_it() {
     terminal.changed(&out);
     let (today, old) = (message_on("news/today", QOS1), message_on("news/old", QOS1));
     let mut show = |message| terminal.session.show(terminal.at(), message, false, Matching::BestEffort, None);
-    assert_eq!(show(&today), Shown::NotWanted);
+    assert_eq!(show(&today), OfferResult::NotWanted);
     assert_eq!(shown(show(&old)).qos, QOS0);
 }
 

@@ -4,7 +4,7 @@ use cluster_proto::{
     login::{OptionsByStep, StepOptions},
     owner::Subject,
 };
-use net::tls::Shown;
+use net::tls::ClientCertificate;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa,
     KeyIdMethod, KeyPair, RevokedCertParams, SanType, date_time_ymd,
@@ -87,8 +87,9 @@ fn a_list_revokes_its_serials_of_its_authority_only() {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let lists = [revocation_list(list.signed_by(&own).unwrap().der()).unwrap()];
-    let has =
-        |of, serial| is_revoked(&lists, &Shown::of_chain(&showing(of, serial).certificates).unwrap().marks);
+    let has = |of, serial| {
+        is_revoked(&lists, &ClientCertificate::of_chain(&showing(of, serial).certificates).unwrap().marks)
+    };
     assert!(has(&own, 200) && !has(&own, 201) && !has(&other, 200));
     let renewed = revocation_list(list.signed_by(&authority("a")).unwrap().der()).unwrap();
     assert!(!renewed.is_same_as(&lists[0]), "the list of a new key does not replace that of the old one");

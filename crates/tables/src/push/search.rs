@@ -9,7 +9,7 @@ use cluster_proto::TerminalNo;
 use crate::storage::{
     blocks::BlockSets,
     cache::{
-        owed::{Kept, KeptRows},
+        owed::{CachedPrefix, CachedRows},
         runs::{Ahead, Run},
     },
     db::{Read as _, Steps, Visit},
@@ -114,7 +114,7 @@ impl<'a> Search<'a> {
 
 /// The owed rows of one terminal or block.
 pub(super) enum OwedRows<'a> {
-    Kept(KeptRows),
+    Cached(CachedRows),
     /// The rows of a block, which a search visits in many short ranges.
     Stored(Steps<'a>),
     /// The rows of a terminal. Each visit has its own iterator, which stays within the range and starts at the lot's
@@ -127,9 +127,9 @@ impl<'a> OwedRows<'a> {
     fn of_block(view: &'a View, block: u16) -> Result<Self, StoreError> {
         let all = keys::block_owed_all(block);
         let end = keys::prefix_end(&all);
-        Ok(match cached(view, &all, true, || Kept::read(&all, &end, &mut view.db.owed_steps()?))? {
-            Kept::Rows(rows) => Self::Kept(rows),
-            Kept::Many => Self::Stored(view.db.steps(&all, end)?),
+        Ok(match cached(view, &all, true, || CachedPrefix::read(&all, &end, &mut view.db.owed_steps()?))? {
+            CachedPrefix::Rows(rows) => Self::Cached(rows),
+            CachedPrefix::Many => Self::Stored(view.db.steps(&all, end)?),
         })
     }
 
@@ -145,18 +145,18 @@ impl<'a> OwedRows<'a> {
                 Some(open) => open,
                 None => cursor.insert(view.db.brief_owed_steps()?),
             };
-            Kept::read(&all, &keys::prefix_end(&all), cursor)
+            CachedPrefix::read(&all, &keys::prefix_end(&all), cursor)
         };
         Ok(match cached(view, &all, false, read)? {
-            Kept::Rows(rows) => Self::Kept(rows),
-            Kept::Many => Self::Queued(view),
+            CachedPrefix::Rows(rows) => Self::Cached(rows),
+            CachedPrefix::Many => Self::Queued(view),
         })
     }
 
     /// Like [`Steps::visit`].
     pub(super) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
         match self {
-            Self::Kept(rows) => rows.visit(from, end, visit),
+            Self::Cached(rows) => rows.visit(from, end, visit),
             Self::Stored(rows) => rows.visit(from, end, visit),
             Self::Queued(view) => view.scan(from, Key::from(end), visit),
         }
@@ -168,8 +168,8 @@ fn cached(
     view: &View,
     all: &Key,
     is_kept_empty: bool,
-    read: impl FnOnce() -> Result<Kept, StoreError>,
-) -> Result<Kept, StoreError> {
+    read: impl FnOnce() -> Result<CachedPrefix, StoreError>,
+) -> Result<CachedPrefix, StoreError> {
     if let Some(kept) = view.owed.lock().get(all) {
         return Ok(kept);
     }

@@ -37,7 +37,7 @@ use super::{
     cache::{
         blocks::BlockCache,
         memory::Memory,
-        owed::{Kept, OwedCache},
+        owed::{CachedPrefix, OwedCache},
         rows::RowCache,
         shares::ShareChange,
     },
@@ -236,7 +236,7 @@ impl<'a> Txn<'a> {
         let mut rows = self.db.owed_steps()?;
         for of_one in keys.chunk_by(|one, other| prefix(one) == prefix(other)) {
             let kept = of_one.first().and_then(|key| self.owed.lock().get(key));
-            if let Some(Kept::Rows(kept)) = kept {
+            if let Some(CachedPrefix::Rows(kept)) = kept {
                 found.extend(kept.have(of_one));
                 continue;
             }

@@ -13,7 +13,7 @@ use tables::{
 
 use crate::model::{
     Model,
-    pushes::{Push, Told},
+    pushes::{ModelFacts, Push},
 };
 
 impl Model {
@@ -159,7 +159,7 @@ impl Model {
     pub(crate) fn compare_audience(&self, tables: &Tables, audience: &Audience, online: &TerminalSet) {
         for topic in TOPICS {
             let message = message(audience.kind(), topic, None);
-            let facts = Told { model: self, message: &message, online: Some(online) };
+            let facts = ModelFacts { model: self, message: &message, online: Some(online) };
             let found = tables.resolve(audience, AppId::DEFAULT, topic, Some(online), self.at_ms);
             let found = found.map(|meant| meant.bitmap().iter().collect::<HashSet<_>>());
             assert_eq!(found, meant(audience, &facts), "{audience:?} of {topic}");

@@ -77,13 +77,13 @@ impl Push {
 }
 
 /// What an audience of a message depends on.
-pub(crate) struct Told<'a> {
+pub(crate) struct ModelFacts<'a> {
     pub(crate) model: &'a Model,
     pub(crate) message: &'a Message,
     pub(crate) online: Option<&'a TerminalSet>,
 }
 
-impl Facts for Told<'_> {
+impl Facts for ModelFacts<'_> {
     fn registered(&self) -> HashSet<u32> {
         self.model.numbers.registered.values().copied().collect()
     }
@@ -131,7 +131,7 @@ impl Model {
         if let Some(answer) = accept.exchange.and_then(|exchange| self.taken(origin.unwrap(), &exchange)) {
             return answer;
         }
-        let facts = Told { model: self, message: &accept.message, online: accept.online.as_ref() };
+        let facts = ModelFacts { model: self, message: &accept.message, online: accept.online.as_ref() };
         let audience: BTreeSet<u32> = match meant(&accept.audience, &facts) {
             Ok(audience) => audience.into_iter().collect(),
             Err(refusal) => return Applied::Refused(refusal),

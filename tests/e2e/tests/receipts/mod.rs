@@ -334,7 +334,7 @@ type Delta = (u64, u64, String, Vec<Id>, Vec<u8>);
 
 /// What a consumer knows that unites what it is told. Delivered wins over sent.
 #[derive(Default)]
-struct Told {
+struct ConsumerState {
     ids: BTreeMap<(u64, String), BTreeSet<Id>>,
     sets: BTreeMap<(u64, String), RoaringBitmap>,
     /// How often each was told.
@@ -342,7 +342,7 @@ struct Told {
     broken: usize,
 }
 
-impl Told {
+impl ConsumerState {
     fn take(&mut self, message: ReceiptsResponse) {
         for delta in message.deltas.into_iter().filter(|delta| delta.state != "accepted") {
             let key =
@@ -376,13 +376,13 @@ fn by_state(all: &BTreeMap<(u64, String), BTreeSet<Id>>, push: u64) -> BTreeMap<
 
 /// Follows the stream with its cursor, at one node after the other.
 struct Follower {
-    told: Arc<Mutex<Told>>,
+    told: Arc<Mutex<ConsumerState>>,
     _task: Task,
 }
 
 impl Follower {
     fn start(world: &World, expand: bool) -> Self {
-        let told = Arc::new(Mutex::new(Told::default()));
+        let told = Arc::new(Mutex::new(ConsumerState::default()));
         let (back_end, shared) = (Arc::clone(&world.back_end), Arc::clone(&told));
         let task = tokio::spawn(async move {
             let mut cursor = String::new();

@@ -17,11 +17,11 @@ use harness::{
 };
 use recorded::kept;
 
-use crate::released::{members, told::Told};
+use crate::released::{members, told::Transcript};
 
 #[test]
 fn every_released_answer_for_programs_has_its_fields_and_its_status() {
-    let mut told = Told::default();
+    let mut told = Transcript::default();
     // The recorded commands name pushes by id.
     let server = &Server::start();
     let run = |arguments: &[&str]| server.run(arguments);
@@ -130,7 +130,7 @@ const AFTER_A_DELIVERY: &[&str] = &[
 ];
 
 /// A call over HTTP. With 1.0, the answer ends with the connection.
-fn call(told: &mut Told, server: &Server, method: &str, path: &str, body: &str) {
+fn call(told: &mut Transcript, server: &Server, method: &str, path: &str, body: &str) {
     let (token, len) = (server.token(), body.len());
     let mut stream = TcpStream::connect(server.api).expect("connect");
     write!(

@@ -8,11 +8,11 @@ use harness::{
 };
 use tokio::runtime::Runtime;
 
-use crate::released::told::Told;
+use crate::released::told::Transcript;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(crate) fn ask(told: &mut Told) {
+pub(crate) fn ask(told: &mut Transcript) {
     let (binary, dir) = (find_binary().expect("the product"), scratch("members"));
     let mut nodes = [1, 2].map(|id| Node::new(id, true, &binary, &dir).expect("a node"));
     let certs = dir.join("certs");

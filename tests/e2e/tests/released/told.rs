@@ -10,13 +10,13 @@ const WORDS: [&str; 6] = ["code", "explanation", "member", "phase", "reason", "s
 
 /// Commands and calls with what they were answered.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct Transcript {
     pub(crate) facts: Facts,
     /// What stands for something of this run in a command: `{ca}`.
     places: Vec<(String, String)>,
 }
 
-impl Told {
+impl Transcript {
     /// From now on `{name}` is `value`.
     pub(crate) fn place(&mut self, name: &str, value: impl ToString) {
         self.places.push((format!("{{{name}}}"), value.to_string()));

@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::Grant;
 use login::{Attempt, Chain, Decision, Identity, Users, Verdict, certificate};
-use net::{tls::Shown, tokens::AuthError};
+use net::{tls::ClientCertificate, tokens::AuthError};
 use tables::Tables;
 use tonic::Status;
 
@@ -26,9 +26,9 @@ use crate::{
     },
 };
 
-struct Kept<'a>(&'a Tables);
+struct StoredUsers<'a>(&'a Tables);
 
-impl Users for Kept<'_> {
+impl Users for StoredUsers<'_> {
     async fn user(&self, app: AppId, name: &str) -> Result<Option<UserRow>, String> {
         Ok(self.0.user(app, name))
     }
@@ -42,7 +42,7 @@ impl Services {
         let pem = request.certificate.clone();
         let (attempt, (logins, options)) = (attempt(request)?, self.tables.logins_in_force());
         let now_s = self.authorizer.now_ms() / 1_000;
-        let shown = Shown::of_chain(&attempt.certificates);
+        let shown = ClientCertificate::of_chain(&attempt.certificates);
         if shown.is_some_and(|shown| certificate::is_revoked(&logins.revoked, &shown.marks)) {
             return Ok(said("deny", "the client's certificate is on a revocation list"));
         }
@@ -64,7 +64,7 @@ impl Services {
         };
         let chain = Chain::default().with(logins.steps.clone(), &options, self.tables.apps());
         let Decision { verdict, undecided, .. } =
-            chain.decide(&attempt, &Kept(&self.tables), now_s, None, tell).await;
+            chain.decide(&attempt, &StoredUsers(&self.tables), now_s, None, tell).await;
         let answer = match verdict {
             Verdict::Allow(who)
                 if self.tables.is_known_elsewhere(&(who.app, who.terminal.id.clone()), &undecided) =>

@@ -13,7 +13,7 @@ use cluster_proto::{
 use tonic::Status;
 
 use super::{
-    conflicts::Asked,
+    conflicts::RequestDetails,
     local_time, notification, provenance, release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
@@ -150,7 +150,7 @@ impl<'a> Checker<'a> {
         let options = request::accept_options(request)?;
         let undecided = Undecided::of(request, wakes_by_default)?;
         let is_for_native = has_native_addresses && request.notification.is_some() && !request.no_wake;
-        let asked = Asked::of(request);
+        let asked = RequestDetails::of(request);
         let at_local = local_time::read(request.release.as_ref(), self.now_ms)?;
         let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
         let limits = PushLimits { ttl_default, ttl_max, qos_default };
@@ -218,7 +218,7 @@ impl<'a> Checker<'a> {
 
 impl Services {
     /// Refuses a push whose parts contradict each other, unless apply will answer it by its idempotency key.
-    async fn reconcile(&self, asked: &Asked, accept: &mut AcceptPush) -> Result<(), Status> {
+    async fn reconcile(&self, asked: &RequestDetails, accept: &mut AcceptPush) -> Result<(), Status> {
         let Err(conflict) = asked.reconcile(accept, || self.tables.true_ms(self.group().now_ms())) else {
             return Ok(());
         };

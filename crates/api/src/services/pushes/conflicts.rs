@@ -15,12 +15,12 @@ const LATE_IGNORED_MS: u64 = 60_000;
 
 /// What the command of a request does not keep.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct RequestDetails {
     at: String,
     has_ttl: bool,
 }
 
-impl Asked {
+impl RequestDetails {
     pub(super) fn of(request: &admin::PushRequest) -> Self {
         let at = request.release.as_ref().map(|release| release.at.clone()).unwrap_or_default();
         Self { at, has_ttl: request.ttl_ms > 0 }
@@ -130,7 +130,7 @@ mod tests {
     fn outcome(mut request: admin::PushRequest) -> Result<u64, String> {
         let day = Duration::from_millis(24 * HOUR_MS);
         let limits = PushLimits { ttl_default: day, ttl_max: 7 * day, qos_default: Qos::AtLeastOnce };
-        let asked = Asked::of(&request);
+        let asked = RequestDetails::of(&request);
         let mut push = request::push(&mut request, AppId::DEFAULT, limits, NOW_MS).expect("valid by itself");
         let refused = asked.reconcile(&mut push, || NOW_MS).err();
         refused.map_or(Ok(push.ttl_ms), |status| Err(crate::reason::info(&status).metadata["field"].clone()))

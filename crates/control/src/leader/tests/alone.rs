@@ -5,7 +5,7 @@ use fabric_core::link::{Binding, Who};
 
 use super::*;
 use crate::leader::{
-    bind_queue::Asked, collapse, duplicate_edge::DuplicateEdge, edges::Edges, output::Output,
+    bind_queue::BindRequest, collapse, duplicate_edge::DuplicateEdge, edges::Edges, output::Output,
     periodic_tasks::Round, seen::Seen, withheld::Offer,
 };
 
@@ -87,7 +87,7 @@ fn after(ms: u64) -> Now {
     Now { mono_ms: START.mono_ms + ms, wall_ms: START.wall_ms + ms }
 }
 
-fn asked(request: u64) -> Asked {
+fn asked(request: u64) -> BindRequest {
     let bind = Bind {
         app: APP,
         terminal: tv(0),
@@ -99,7 +99,7 @@ fn asked(request: u64) -> Asked {
         after_receipts: 0,
         will: None,
     };
-    Asked { link: LINK, edge: EDGE, request, bind, own_rules: None, ordered: None }
+    BindRequest { link: LINK, edge: EDGE, request, bind, own_rules: None, ordered: None }
 }
 
 fn subscribe(filter: &str, seq: u64) -> Subscribe {
@@ -186,8 +186,8 @@ fn a_takeover_waits_longer_while_the_old_connections_disconnect_may_be_queued() 
 fn only_the_newest_bind_waits_behind_the_one_under_way() {
     let (mut queue, mut out, key) = (BindQueue::default(), Output::default(), (APP, tv(0)));
     queue.begin(START, &key, asked(1), None);
-    assert!(queue.line_up(&mut out, &key, asked(2)).is_none());
-    assert!(queue.line_up(&mut out, &key, asked(3)).is_none());
+    assert!(queue.begin_or_queue(&mut out, &key, asked(2)).is_none());
+    assert!(queue.begin_or_queue(&mut out, &key, asked(3)).is_none());
     let [Action::Session(_, reply)] = &out.take()[..] else { panic!("one reply") };
     assert!(matches!(
         reply,

@@ -24,7 +24,7 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         if self.cx.version.is_v5() && packet_len_max < REFUSAL_LEN {
-            return; // [MQTT-3.1.2-24]: it is closed without a word
+            return; // [MQTT-3.1.2-24]: the connection closes without a CONNACK
         }
         // Omit properties that would exceed the Maximum Packet Size ([MQTT-3.2.2-19]). The rest fits in 8 bytes.
         let len = 8 + farewell.reference.map_or(0, |reference| 3 + reference.len());

@@ -8,7 +8,7 @@ use cluster_proto::{
 };
 
 use super::{
-    Live, Session, Shown,
+    Live, OfferResult, Session,
     flush::{Outgoing, TooLarge, is_ruled_out},
     live::push_receipt,
 };
@@ -118,7 +118,7 @@ impl<M: MessageHandle> Session<M> {
     ) {
         let Some((cx, live)) = self.live_mut() else { return };
         if push.is_retained() {
-            return; // only pushes are asked for
+            return; // The leader never withdraws a retained message.
         }
         live.withdraw(at.ms, push, share, assignment, out);
         // The push may have blocked the queue.
@@ -186,35 +186,35 @@ impl<M: MessageHandle> Session<M> {
         own: bool,
         matching: Matching,
         expires_at_ms: Option<EdgeMs>,
-    ) -> Shown<'a, M> {
-        let Some((cx, live)) = self.live_mut() else { return Shown::NotWanted };
+    ) -> OfferResult<'a, M> {
+        let Some((cx, live)) = self.live_mut() else { return OfferResult::NotWanted };
         let Some(view) = live.subscriptions.view_of_shown(message.message(), live.no, own, matching) else {
-            return Shown::NotWanted;
+            return OfferResult::NotWanted;
         };
         if cx.awaits_permissions
             || live.deliveries.has_unordered_shown()
             || live.expects_retained(message.message())
         {
-            return Shown::Later;
+            return OfferResult::Later;
         }
         if at.room == 0
             || is_ruled_out(cx, message.message(), false)
             || live.extras.reserves(&message.message().topic)
             || expires_at_ms.is_some_and(|expires| expires <= at.ms)
         {
-            return Shown::Dropped;
+            return OfferResult::Dropped;
         }
         if !view.identifiers.is_empty()
             && cx.sends_copies()
             && live.overlaps(message.message(), own, matching)
         {
-            return Shown::Later;
+            return OfferResult::Later;
         }
         let outgoing =
             Outgoing { push: None, message, qos: Qos::AtMostOnce, dup: false, expires_at_ms, view };
         match live.delivery(cx, at, outgoing, 0) {
-            Ok((delivery, _)) => Shown::Deliver(delivery),
-            Err(TooLarge) => Shown::Dropped,
+            Ok((delivery, _)) => OfferResult::Deliver(delivery),
+            Err(TooLarge) => OfferResult::Dropped,
         }
     }
 

@@ -118,7 +118,7 @@ pub struct Changed {
 
 /// The result of offering a message without status to a session.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Shown<'a, M> {
+pub enum OfferResult<'a, M> {
     /// Write this PUBLISH. It borrows the message, because a reference count shared by all shards is too costly.
     Deliver(Delivery<&'a M>),
     /// The message is dropped and should be counted: the connection is full, or it is forbidden, too large or expired.

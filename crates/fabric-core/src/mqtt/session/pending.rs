@@ -7,7 +7,7 @@ use cluster_proto::link::RefuseReason;
 use super::Changed;
 use crate::mqtt::{
     action::RequestNo,
-    held::{Held, SEARCHED_MAX},
+    held::{ActiveSubscription, SEARCHED_MAX},
     packet::{Codes, Packet, Publish, Subscribe, Unsubscribe},
     reason::Reason,
 };
@@ -31,7 +31,7 @@ pub(super) struct Pending {
     /// The link was lost meanwhile, so the change may have taken effect earlier than the response says.
     pub(super) is_repeated: bool,
     /// The forbidden subscriptions that this SUBSCRIBE replaces. If it is refused, the leader has to remove them.
-    pub(super) deferred_removals: Vec<Held>,
+    pub(super) deferred_removals: Vec<ActiveSubscription>,
 }
 
 /// The requested change. Each filter has the index of its reason code in the SUBACK or UNSUBACK.
@@ -44,7 +44,7 @@ pub(super) enum Change {
 /// Subscriptions of one packet that are being replicated.
 #[derive(Debug, Default)]
 pub(super) struct Adding {
-    pub(super) held: Vec<(usize, Held)>,
+    pub(super) held: Vec<(usize, ActiveSubscription)>,
     pub(super) filters: BTreeSet<Box<str>>,
     /// The number of filters that are new to the session, and so count towards its limit.
     pub(super) new: usize,

@@ -9,7 +9,7 @@ use super::Live;
 use crate::mqtt::{
     action::{Action, MessageHandle, Queued},
     deliveries::{Origin, Waiting},
-    held::Held,
+    held::ActiveSubscription,
     in_flight::{InFlight, Phase, Progress, PushCopy},
     packet::{Ack, Packet},
     reason::Reason,
@@ -20,7 +20,7 @@ impl<M: MessageHandle> Live<M> {
         for subscription in bound.subscriptions {
             let qos = subscription.qos;
             let options = subscription.options;
-            self.subscriptions.hold(Held::new(subscription.filter, qos, options, false), out);
+            self.subscriptions.hold(ActiveSubscription::new(subscription.filter, qos, options, false), out);
         }
         self.inbound.resume(bound.inbound);
         for (begun, queued) in bound.outbound.into_iter().zip(outbound) {

@@ -7,9 +7,9 @@ use cluster_proto::{
 
 use super::{Live, Session};
 use crate::mqtt::{
-    action::{Action, Kept, MessageHandle, Moment, Queued, RequestNo},
+    action::{Action, MessageHandle, Moment, Queued, RequestNo, RetainedPublish},
     deliveries::{Metadata, Origin, Waiting},
-    held::{Held, is_own},
+    held::{ActiveSubscription, is_own},
     retained::Ask,
 };
 
@@ -17,7 +17,7 @@ use crate::mqtt::{
 pub(super) const UPTO_NOW: u64 = u64::MAX;
 
 /// The messages of a page, and the topic after which the next page begins.
-type Page<M> = (Vec<Kept<M>>, Option<String>);
+type Page<M> = (Vec<RetainedPublish<M>>, Option<String>);
 
 impl<M: MessageHandle> Session<M> {
     /// Handles the response to [`Action::Retained`]: the messages, and the topic after which there may be more.
@@ -80,7 +80,7 @@ impl<M: MessageHandle> Session<M> {
     }
 }
 
-fn ask_for(held: &Held, upto: u64) -> Ask {
+fn ask_for(held: &ActiveSubscription, upto: u64) -> Ask {
     let qos = held.qos;
     let no_local = held.options.no_local;
     let identifier = held.options.identifier;
@@ -90,7 +90,7 @@ fn ask_for(held: &Held, upto: u64) -> Ask {
 impl<M: MessageHandle> Live<M> {
     /// Schedules the retained messages for a subscription that has taken effect, as its Retain Handling requires
     /// ([MQTT-3.3.1-9] to [MQTT-3.3.1-11]). A shared subscription gets none.
-    pub(super) fn want_retained(&mut self, held: &Held, existed: bool, upto: u64) {
+    pub(super) fn want_retained(&mut self, held: &ActiveSubscription, existed: bool, upto: u64) {
         let wanted = match held.options.retain_handling {
             0 => true,
             1 => !existed,
@@ -138,8 +138,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    fn queue_retained(&mut self, ask: &Ask, after: PushId, messages: Vec<Kept<M>>) {
-        for Kept { id, message, expires_at_ms } in messages {
+    fn queue_retained(&mut self, ask: &Ask, after: PushId, messages: Vec<RetainedPublish<M>>) {
+        for RetainedPublish { id, message, expires_at_ms } in messages {
             let kept = message.message();
             if ask.no_local && is_own(kept, self.no) {
                 continue;

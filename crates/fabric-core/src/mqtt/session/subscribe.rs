@@ -20,7 +20,7 @@ use super::{
 use crate::{
     mqtt::{
         action::{Action, MessageHandle, Moment, RequestNo},
-        held::Held,
+        held::ActiveSubscription,
         packet::{Codes, Packet, Subscribe, SubscribeFilter, Unsubscribe},
         reason::{self, CloseCause, Reason},
         size::codes_len,
@@ -144,7 +144,7 @@ impl<M: MessageHandle> Live<M> {
         cx: &Context,
         asked: SubscribeFilter,
         adding: &Adding,
-    ) -> Result<Result<Held, Reason>, CloseCause> {
+    ) -> Result<Result<ActiveSubscription, Reason>, CloseCause> {
         let (plain, shared) = match filter::validate_filter(&asked.filter) {
             Err(_) => return Ok(Err(Reason::TOPIC_FILTER_INVALID)),
             // [MQTT-3.8.3-4].
@@ -171,7 +171,7 @@ impl<M: MessageHandle> Live<M> {
         }
         let replicated = shared || adds || held.is_some_and(|held| !held.best_effort);
         let best_effort = !replicated && self.may_be_best_effort(qos, options);
-        Ok(Ok(Held::new(filter, qos, options, best_effort)))
+        Ok(Ok(ActiveSubscription::new(filter, qos, options, best_effort)))
     }
 
     /// Returns whether a subscription can be best effort. No Local needs a terminal number, which replication assigns.
@@ -268,7 +268,7 @@ impl<M: MessageHandle> Live<M> {
                 self.adopt(changed);
                 self.decide_again(undecided.unwrap_or_default());
                 // The rules may have changed while the leader was asked.
-                let is_forbidden = |held: &Held| {
+                let is_forbidden = |held: &ActiveSubscription| {
                     cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain()))
                 };
                 if pending
@@ -325,7 +325,7 @@ impl<M: MessageHandle> Live<M> {
     /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request fails, the next
     /// connection repeats it. The filters of a pending SUBSCRIBE are checked again on its response instead, because they
     /// may be allowed by then, and this request would undo that SUBSCRIBE.
-    fn request_removal(&mut self, forbidden: Vec<Held>, out: &mut Vec<Action<M>>) {
+    fn request_removal(&mut self, forbidden: Vec<ActiveSubscription>, out: &mut Vec<Action<M>>) {
         let mut filters = Vec::new();
         for held in forbidden {
             match self.pending.iter_mut().find(|pending| pending.adds(&held.filter)) {
@@ -347,7 +347,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Puts a subscription into effect. Messages from the log position `index` on reach it live.
-    fn hold(&mut self, held: Held, index: u64, out: &mut Vec<Action<M>>) {
+    fn hold(&mut self, held: ActiveSubscription, index: u64, out: &mut Vec<Action<M>>) {
         let existed = self.subscriptions.hold(held.clone(), out);
         self.want_retained(&held, existed, index);
     }

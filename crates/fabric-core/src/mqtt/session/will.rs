@@ -1,6 +1,6 @@
 //! Validates the will of a CONNECT packet, and converts it to the form that the leader stores.
 
-use cluster_proto::{Message, PushKind, Will as Kept, limits::PAYLOAD_LEN_MAX};
+use cluster_proto::{Message, PushKind, Will as StoredWill, limits::PAYLOAD_LEN_MAX};
 
 use super::publish::{payload_is_what_it_says, properties_len_allowed, response_topic_is_a_topic};
 use crate::{
@@ -36,7 +36,7 @@ pub(super) fn is_denied(will: &Will, grant: &Grant) -> bool {
 }
 
 /// Converts a will to its stored form. Fails if the terminal may not publish it.
-pub(super) fn keep(will: Will, grant: &Grant) -> Result<Kept, Reason> {
+pub(super) fn keep(will: Will, grant: &Grant) -> Result<StoredWill, Reason> {
     if is_denied(&will, grant) {
         return Err(Reason::NOT_AUTHORIZED);
     }
@@ -52,5 +52,5 @@ pub(super) fn keep(will: Will, grant: &Grant) -> Result<Kept, Reason> {
         tells_expiry: will.expiry_s.is_some(),
         publisher: grant.no,
     };
-    Ok(Kept { message, delay_s: will.delay_s, ttl_ms })
+    Ok(StoredWill { message, delay_s: will.delay_s, ttl_ms })
 }

@@ -39,13 +39,13 @@ pub(crate) struct OwedCache(Box<[Shard]>);
 
 #[derive(Debug, Default)]
 struct Shard {
-    kept: HashMap<Prefix, Kept, foldhash::fast::RandomState>,
+    kept: HashMap<Prefix, CachedPrefix, foldhash::fast::RandomState>,
     len: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Kept {
-    Rows(KeptRows),
+pub(crate) enum CachedPrefix {
+    Rows(CachedRows),
     /// The prefix has too many rows to cache, or too many deleted ones to pass over. This is recorded so that the attempt is not repeated.
     Many,
 }
@@ -53,7 +53,7 @@ pub(crate) enum Kept {
 /// All rows of one prefix in key order. Each is encoded as the key's suffix, the value's length in one byte, and the
 /// value.
 #[derive(Clone, Debug)]
-pub(crate) struct KeptRows {
+pub(crate) struct CachedRows {
     prefix: Prefix,
     bytes: Arc<[u8]>,
 }
@@ -66,12 +66,12 @@ impl Default for OwedCache {
 
 impl OwedCache {
     /// Returns what is cached for the prefix of `key`.
-    pub(crate) fn get(&self, key: &Key) -> Option<Kept> {
+    pub(crate) fn get(&self, key: &Key) -> Option<CachedPrefix> {
         let prefix = prefix(key);
         self.0[shard_of(prefix)].kept.get(&prefix).cloned()
     }
 
-    pub(crate) fn insert(&mut self, key: &Key, kept: Kept) {
+    pub(crate) fn insert(&mut self, key: &Key, kept: CachedPrefix) {
         let prefix = prefix(key);
         let shard = &mut self.0[shard_of(prefix)];
         if shard.len >= LEN_MAX / SHARDS {
@@ -96,7 +96,7 @@ fn shard_of([.., last]: Prefix) -> usize {
     last.into()
 }
 
-impl Kept {
+impl CachedPrefix {
     /// Reads all rows under a prefix of [`OWED_PREFIX_LEN`] bytes, or returns `Many` if there are too many.
     pub(crate) fn read(all: &Key, end: &Key, rows: &mut Steps<'_>) -> Result<Self, StoreError> {
         let mut bytes = Vec::new();
@@ -116,7 +116,7 @@ impl Kept {
             return Ok(Self::Many);
         }
         read?;
-        Ok(Self::Rows(KeptRows { prefix: prefix(all), bytes: bytes.into() }))
+        Ok(Self::Rows(CachedRows { prefix: prefix(all), bytes: bytes.into() }))
     }
 
     pub(crate) fn is_nothing(&self) -> bool {
@@ -131,7 +131,7 @@ impl Kept {
     }
 }
 
-impl KeptRows {
+impl CachedRows {
     fn iter(&self) -> impl Iterator<Item = ([u8; OWED_PREFIX_LEN + SUFFIX_LEN], &[u8])> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || {

@@ -43,7 +43,7 @@ const CHANGED_ROWS_MAX: usize = 2 * 1024;
 pub(super) struct Bundles<'a> {
     young: &'a Young,
     /// The bundles that this slice has created, changed or read from the database, by their first id.
-    held: RefCell<BTreeMap<PushId, Held>>,
+    held: RefCell<BTreeMap<PushId, LoadedBundle>>,
     /// The first ids of the held bundles that differ from their rows.
     unwritten: Vec<PushId>,
     /// The first ids of the bundles that this slice has created.
@@ -60,14 +60,14 @@ pub(super) struct Bundles<'a> {
     filed: PushId,
 }
 
-struct Held {
+struct LoadedBundle {
     bundle: Arc<Bundle>,
     /// The queue entries that the bundle has in rows. `None` if the bundle has no row yet.
     queued: Option<Queued>,
     is_unwritten: bool,
 }
 
-impl Held {
+impl LoadedBundle {
     fn stored(bundle: Arc<Bundle>) -> Self {
         Self { queued: Some(bundle.queued()), bundle, is_unwritten: false }
     }
@@ -121,7 +121,7 @@ impl<'a> Bundles<'a> {
             Some((_, held)) => held,
             None => {
                 let young = self.young.covering(id)?;
-                all.entry(young.first()).or_insert_with(|| Held::stored(young.clone()))
+                all.entry(young.first()).or_insert_with(|| LoadedBundle::stored(young.clone()))
             }
         };
         let found = find(&held.bundle)?;
@@ -171,7 +171,7 @@ impl Txn<'_> {
             None => bundle_after(self.db, id)?,
         };
         if let Some(StoredPush::Bundle(bundle)) = &found {
-            self.bundles.held.borrow_mut().insert(bundle.first(), Held::stored(bundle.clone()));
+            self.bundles.held.borrow_mut().insert(bundle.first(), LoadedBundle::stored(bundle.clone()));
         }
         Ok(found)
     }
@@ -217,7 +217,7 @@ impl Txn<'_> {
             self.put(keys::first_young(), &first.0);
         }
         let bundle = Arc::new(bundle);
-        self.bundles.held.get_mut().insert(first, Held { bundle, queued: None, is_unwritten: true });
+        self.bundles.held.get_mut().insert(first, LoadedBundle { bundle, queued: None, is_unwritten: true });
         self.bundles.unwritten.push(first);
         self.bundles.created.push(first);
         self.bundles.open = Some(BundledMessages::with_capacity(capacity));

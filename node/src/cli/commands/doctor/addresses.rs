@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, transport::Channel};
 
 use crate::cli::client::{self, Client};
 
-struct Asked {
+struct CheckedNode {
     node: ExaminedNode,
     /// Why the node's refusal suggests another cluster.
     mismatch: Option<&'static str>,
@@ -44,7 +44,7 @@ fn examines_fully(node: &ExaminedNode) -> bool {
     report.control && report.not_ready.is_empty() && !report.advertised_api.is_empty()
 }
 
-async fn ask((address, channel, request): (String, Channel, Request<ReportRequest>)) -> Asked {
+async fn ask((address, channel, request): (String, Channel, Request<ReportRequest>)) -> CheckedNode {
     let mut mismatch = None;
     let report = async {
         let response = client::this_node(channel).report(request).await;
@@ -52,7 +52,7 @@ async fn ask((address, channel, request): (String, Channel, Request<ReportReques
         response.map(Response::into_inner)
     };
     let node = examine(address, report).await;
-    Asked { node, mismatch }
+    CheckedNode { node, mismatch }
 }
 
 fn mismatch_of(status: &Status) -> Option<&'static str> {
@@ -68,12 +68,12 @@ fn mismatch_of(status: &Status) -> Option<&'static str> {
 }
 
 /// Returns the addresses whose cluster differs from that of the first node with a report, and the finding about them.
-fn other_clusters(asked: &[Asked]) -> Option<(Vec<String>, Finding)> {
+fn other_clusters(asked: &[CheckedNode]) -> Option<(Vec<String>, Finding)> {
     let cluster =
         |node: &ExaminedNode| node.report.as_ref().map(|report| report.cluster_id).filter(|id| *id != 0);
     let reporting = asked.iter().map(|asked| &asked.node).filter(|node| node.report.is_some());
     let first = reporting.min_by_key(|node| cluster(node).is_none())?;
-    let difference = |Asked { node, mismatch }: &Asked| {
+    let difference = |CheckedNode { node, mismatch }: &CheckedNode| {
         let other = cluster(node).filter(|id| Some(*id) != cluster(first));
         let how =
             other.map(|id| format!("is node {} of cluster {id}", node.id)).or(mismatch.map(str::to_owned))?;
@@ -132,7 +132,7 @@ mod tests {
         let ask = |(position, cluster): (usize, &Option<u64>)| {
             let report = cluster.map(|cluster_id| NodeReport { id: 1, cluster_id, ..Default::default() });
             let node = ExaminedNode { id: 1, api: position.to_string(), report, ..Default::default() };
-            Asked { node, mismatch: cluster.is_none().then_some("refuses") }
+            CheckedNode { node, mismatch: cluster.is_none().then_some("refuses") }
         };
         other_clusters(&clusters.iter().enumerate().map(ask).collect::<Vec<_>>()).unwrap_or_default().0
     }
