@@ -240,11 +240,12 @@ describe('Firefox with a subscription that another sender has made', () => {
     return subscription;
   }
 
-  async function show(title: string, counts: object): Promise<Wake & { id: string }> {
+  /** The `repeated` wakes arrive after the status is checked, because they can make the worker fetch the new push. */
+  async function show(title: string, counts: object, repeated: Wake[] = []): Promise<Wake & { id: string }> {
     const id = await demo.push(terminal, title, '--body', 'Text', '--action', 'open=Open', '--wake');
     await status(id).toMatchObject({ ...counts, wake: { woken: 1 } });
     const wake = service.wakes.at(-1)!;
-    service.deliver(wake);
+    for (const each of [...repeated, wake]) service.deliver(each);
     await expect.poll(() => notifications()).toEqual([title]);
     return { id, ...wake };
   }
@@ -274,8 +275,7 @@ describe('Firefox with a subscription that another sender has made', () => {
     await closeTabs();
     expect(await record()).toMatchObject({ alias: 'ada' });
 
-    for (const wake of native) service.deliver(wake);
-    const sealed = await show('Sealed', { pending: 1 });
+    const sealed = await show('Sealed', { pending: 1 }, native);
     await status(sealed.id).toMatchObject({ delivered: 1, displayed: 1 });
     expect(await notifications()).toEqual(['Sealed']);
     expect(sealed.channelID).toBe(native[0]!.channelID);
