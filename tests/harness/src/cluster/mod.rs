@@ -153,6 +153,9 @@ impl Cluster {
         node.is_seed = false;
         node.unreleased_config = self.machines().find_map(|other| other.unreleased_config.clone());
         node.environment = self.machines().map(|other| other.environment).next().unwrap_or_default();
+        if let Some((_, pem)) = self.machines().find_map(|other| other.mqtt_tls.clone()) {
+            node.mqtt_tls = Some((Ports::allocate()?.mqtt, pem));
+        }
         equip(&node, &Addresses::of(self.machines()), &self.authority(), setup).await?;
         if self.nodes.iter().any(|node| node.its_machine().is_ok()) {
             node.equip()?;
