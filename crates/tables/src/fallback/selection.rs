@@ -16,7 +16,7 @@ use crate::{
         error::StoreError,
         keys,
     },
-    terminal::opt_out,
+    terminal::{opt_out, wake_address},
 };
 
 /// The rules of one deadline.
@@ -76,23 +76,54 @@ impl Selection<'_> {
         self.contactable(tables, terminals - self.reached_anywhere(tables, terminals)?)
     }
 
-    /// Returns those of `terminals` that still exist, have the same user, and have not opted out.
+    /// Returns those of `terminals` that still exist, have the same user, have not opted out, and are not replaced.
     fn contactable(
         &self,
         tables: &impl Read,
         terminals: RoaringBitmap,
     ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
-        let mut terminals = TerminalSet::from(terminals);
-        if !self.row.ignores_opt_out && !terminals.is_empty() {
-            terminals -= &opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals)?.into();
-        }
+        let terminals = &terminals - self.opted_out(tables, &terminals)?;
         let mut found = Vec::new();
-        for no in terminals.iter().filter(|no| no.is_registered()) {
-            if self.has_same_user(tables, no)? {
-                found.extend(read(tables, &keys::terminal(no))?.map(|terminal| (no, terminal)));
+        for no in terminals.iter().map(TerminalNo).filter(|no| no.is_registered()) {
+            if self.has_same_user(tables, no)?
+                && let Some(terminal) = read(tables, &keys::terminal(no))?
+                && !self.is_replaced(tables, no, &terminal)?
+            {
+                found.push((no, terminal));
             }
         }
         Ok(found)
+    }
+
+    fn opted_out(&self, tables: &impl Read, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
+        if self.row.ignores_opt_out || terminals.is_empty() {
+            return Ok(RoaringBitmap::new());
+        }
+        opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals.clone().into())
+    }
+
+    /// Returns whether the device and its user now have another terminal, which decides about the fallback.
+    fn is_replaced(
+        &self,
+        tables: &impl Read,
+        no: TerminalNo,
+        terminal: &TerminalRow,
+    ) -> Result<bool, StoreError> {
+        let has_other_user = |next: &TerminalRow| {
+            terminal
+                .attributes
+                .alias
+                .as_ref()
+                .zip(next.attributes.alias.as_ref())
+                .is_some_and(|(a, b)| a != b)
+        };
+        let successors = wake_address::successors(tables, no)?.into_iter();
+        let successors: RoaringBitmap =
+            successors.filter(|(_, next)| !has_other_user(next)).map(|(no, _)| no.0).collect();
+        Ok(!successors.is_empty()
+            && !(enough::in_audience(tables, self.push, &successors)?
+                | self.opted_out(tables, &successors)?)
+            .is_empty())
     }
 
     pub(super) fn reached_anywhere(

@@ -215,7 +215,7 @@ fn undecided(tables: &impl Read, push: PushId, mut set: RoaringBitmap) -> Result
     Ok(set)
 }
 
-fn in_audience(
+pub(crate) fn in_audience(
     tables: &impl Read,
     push: &PushSets,
     set: &RoaringBitmap,

@@ -27,6 +27,8 @@ use crate::{
 const SCAN_GAP_MAX: u32 = 8;
 /// Fewer rows do not repay the start of a scan.
 const SCAN_LEN_MIN: usize = 8;
+/// Apply depends on this.
+const SUCCESSORS_MAX: usize = 8;
 /// No app's [`Validity`] covers this.
 const NO_AUTHORITY: WakeAuthority = WakeAuthority { app_revoked_until: u64::MAX, signed_by: None };
 
@@ -152,14 +154,43 @@ pub(crate) fn put(
     remove(txn, app, no)?;
     let mut previous = None;
     if let Some(holder) = txn.read(&keys::wake_target(app, &row.address.target))? {
-        previous = Some(PreviousHolder { no: holder, was_native: is_native(txn, holder)? });
+        let was_native = is_native(txn, holder)?;
+        if was_native {
+            txn.put(keys::successor(holder), &no);
+        }
+        previous = Some(PreviousHolder { no: holder, was_native });
         forget(txn, app, holder)?;
     }
+    forget_successor(txn, no)?;
     if row.address.is_native() {
         txn.delete(keys::inbox(no));
     }
     insert(txn, app, no, row)?;
     Ok(previous)
+}
+
+/// Returns the terminals that have taken a terminal's native address from one another. They are the same device.
+pub(crate) fn successors(
+    tables: &impl Read,
+    mut no: TerminalNo,
+) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
+    let mut found = Vec::new();
+    while found.len() < SUCCESSORS_MAX
+        && let Some(next) = read(tables, &keys::successor(no))?
+    {
+        let Some(row) = read(tables, &keys::terminal(next))? else { break };
+        found.push((next, row));
+        no = next;
+    }
+    Ok(found)
+}
+
+/// Ends the link of a terminal that is deleted or has an address again.
+pub(crate) fn forget_successor(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    if txn.agreed.has_wakes && txn.get(&keys::successor(no))?.is_some() {
+        txn.delete(keys::successor(no));
+    }
+    Ok(())
 }
 
 /// Like [`put`], for an address that no terminal has, and a terminal without an address or inbox.

@@ -79,6 +79,11 @@ pub(crate) fn imports(app: AppId) -> Key {
     Builder::new(tag::IMPORTED).u32(app.0).done()
 }
 
+/// terminal → the terminal that has taken its native address.
+pub(crate) fn successor(no: TerminalNo) -> Key {
+    Builder::new(tag::SUCCESSOR).u32(no.0).done()
+}
+
 /// terminal → what authorises its inbox.
 pub(crate) fn inbox(no: TerminalNo) -> Key {
     Builder::new(tag::INBOX).u32(no.0).done()
