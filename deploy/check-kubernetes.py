@@ -27,11 +27,11 @@ def eventually(holds):
     end = time.monotonic() + 90
     while True:
         try:
-            if holds():
+            if last := holds():
                 return
-        except subprocess.CalledProcessError:
-            pass
-        assert time.monotonic() < end, "not in time"
+        except subprocess.CalledProcessError as error:
+            last = f"{error}: {error.stderr}"
+        assert time.monotonic() < end, f"not in time; the last result was {last!r}"
         time.sleep(0.2)
 
 
