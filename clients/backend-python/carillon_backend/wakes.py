@@ -11,7 +11,16 @@ from .generated.methods import Api
 
 AddressKind = Literal["webpush", "fcm", "fcm-installation", "apns", "apns-sandbox", "webhook"]
 
-_COUNTS = ("added", "changed", "unchanged", "have_library", "duplicates", "deleted", "removed_addresses")
+_COUNTS = (
+    "added",
+    "changed",
+    "unchanged",
+    "have_library",
+    "duplicates",
+    "deleted",
+    "removed_addresses",
+    "address_taken",
+)
 
 
 def import_devices(api: Api, devices: Iterable[types.Device]) -> types.ImportDevicesResponse:

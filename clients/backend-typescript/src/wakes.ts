@@ -11,7 +11,16 @@ export async function importDevices(
   transport: Transport,
   all: Iterable<Types['Device']> | AsyncIterable<Types['Device']>,
 ): Promise<Types['ImportDevicesResponse']> {
-  const sums = { added: 0, changed: 0, unchanged: 0, haveLibrary: 0, duplicates: 0, deleted: 0, removedAddresses: 0 };
+  const sums = {
+    added: 0,
+    changed: 0,
+    unchanged: 0,
+    haveLibrary: 0,
+    duplicates: 0,
+    deleted: 0,
+    removedAddresses: 0,
+    addressTaken: 0,
+  };
   let imported = 0;
   for await (const devices of split(all)) {
     const counts = await transport.call('Wakes_ImportDevices', { devices }).catch((error: unknown) => {

@@ -3372,6 +3372,12 @@ export interface components {
             added?: string;
             /**
              * Format: uint64
+             * @description Devices whose address another terminal has taken since their last import, and keeps. Import them once more after all
+             *     other devices: they get the address back if that terminal has become `unreachable`, or has another native address.
+             */
+            addressTaken?: string;
+            /**
+             * Format: uint64
              * @description Registered terminals for which something differs from the previous import.
              */
             changed?: string;

@@ -145,6 +145,8 @@ pub struct ImportCounts {
     pub deleted: u64,
     /// Terminals that lost their address because their device is unreachable.
     pub removed_addresses: u64,
+    /// Devices whose address another terminal has taken since their last import, and keeps.
+    pub address_taken: u64,
 }
 
 impl Applied {

@@ -3,7 +3,9 @@
 use cluster_proto::{
     AppId, Audience, Level, PushKind, State, TerminalNo, TerminalSet,
     audience::OptOut,
-    command::{AudienceChange, CommandBody, NewTerminal, TerminalChange},
+    command::{AcceptOption, AudienceChange, CommandBody, NewTerminal, TerminalChange},
+    fallback::{FallbackChange, FallbackOptions, Unless},
+    receipts::Feed,
     wake::{
         Address, AddressKind, Attempt, AttemptResult, Device, DeviceImport, NativeApp, Registrant, Service,
         Target,
@@ -12,8 +14,9 @@ use cluster_proto::{
 use tables::{
     Applied, ImportCounts,
     world::{
-        id,
-        store::{Store, set},
+        fallback::set_webhook,
+        id, message,
+        store::{Store, accept, set},
     },
 };
 
@@ -217,20 +220,26 @@ fn an_unreachable_device_is_not_registered_and_loses_only_an_imported_native_add
 }
 
 #[test]
-fn an_address_returns_to_its_earlier_terminal_only_if_the_later_one_is_unreachable() {
-    for (files, holder) in [
-        (vec![vec![device(0, "a")]], 1),
-        (vec![vec![device(0, "a"), unreachable(1)]], 0),
-        (vec![vec![unreachable(1), device(0, "a")]], 0),
-        (vec![vec![unreachable(1)], vec![device(0, "a")]], 0),
-    ] {
+fn an_address_returns_to_its_earlier_terminal_once_the_later_one_has_no_use_for_it() {
+    for (later, returns) in [(device(1, "a"), false), (unreachable(1), true), (device(1, "b"), true)] {
         let mut store = store();
-        for devices in [vec![device(0, "a")], vec![device(1, "a")]].into_iter().chain(files) {
-            import(&mut store, devices);
-        }
-        let addresses = store.tables.wake_addresses(APP, [0, 1].map(|n| no(&store, n)));
-        assert_eq!(addresses.iter().map(|(no, _)| *no).collect::<Vec<_>>(), [no(&store, holder)]);
+        import(&mut store, vec![device(0, "a")]);
+        import(&mut store, vec![device(1, "a")]);
+        assert_eq!(import(&mut store, vec![device(0, "a"), later]).address_taken, 1);
+        assert_eq!(import(&mut store, vec![device(0, "a")]).address_taken, u64::from(!returns));
+        assert_eq!(store.tables.wake_addresses(APP, [no(&store, 0)]).len(), usize::from(returns));
     }
+}
+
+#[test]
+fn an_address_does_not_return_from_a_library_that_has_signed_out() {
+    let mut store = store();
+    store.register(1);
+    import(&mut store, vec![device(7, "a")]);
+    store.set_address(1, "a", Registrant::BackEnd);
+    store.apply(CommandBody::Revoke { app: APP, terminal: Some(id(0)), issued_until: 9 });
+    import(&mut store, vec![device(7, "a")]);
+    assert_eq!(store.address_version(no(&store, 7).0), None);
 }
 
 #[test]
@@ -277,4 +286,57 @@ fn audiences_select_the_addresses_from_before_and_after_the_upgrade() {
 
     store.apply(CommandBody::Revoke { app: APP, terminal: None, issued_until: 9 });
     assert_eq!(selected(&mut store, Audience::Address(AddressKind::Any)), 0);
+}
+
+#[test]
+fn a_terminal_whose_address_has_moved_leaves_the_fallback_to_its_successor() {
+    let ann = |n| {
+        let terminal = NewTerminal { id: id(n), tags: None, alias: Some("ann".to_owned()) };
+        Device { terminal, ..device(n, "a") }
+    };
+    let guest = Device { terminal: NewTerminal { id: id(1), tags: None, alias: None }, ..device(1, "a") };
+    let moved_on = Device { address: device(0, "b").address, ..ann(0) };
+    for (later, audience, expected) in [
+        (vec![ann(1)], vec![1, 2], vec![2]),
+        (vec![guest], vec![1, 2], vec![2]),
+        (vec![ann(1), ann(2)], vec![1, 3], vec![3]),
+        (vec![ann(1), Device { is_opted_out: true, ..ann(1) }], vec![1], vec![]),
+        // The phone does not get this push, belongs to somebody else, or is another phone.
+        (vec![ann(1)], vec![1], vec![1]),
+        (vec![device(1, "a")], vec![1, 2], vec![1, 2]),
+        (vec![ann(1), moved_on], vec![1, 2], vec![1, 2]),
+    ] {
+        let mut store = store();
+        store.apply(set_webhook(APP));
+        for device in [ann(0)].into_iter().chain(later.clone()) {
+            import(&mut store, vec![device]);
+        }
+        assert_eq!(
+            handed_over(&mut store, Audience::Known(audience.iter().map(|no| id(no - 1)).collect())),
+            expected,
+            "{later:?}"
+        );
+    }
+}
+
+#[test]
+fn an_app_that_is_updated_under_another_id_causes_one_fallback() {
+    let mut store = store();
+    store.apply(set_webhook(APP));
+    store.register(1);
+    import(&mut store, vec![device(7, "a")]);
+    store.set_address(1, "a", Registrant::BackEnd);
+    assert_eq!(handed_over(&mut store, Audience::All), [1]);
+}
+
+/// Sends a push that reaches nobody, and returns the terminals that its fallback posts.
+fn handed_over(store: &mut Store, audience: Audience) -> Vec<u32> {
+    let options = FallbackOptions { after_ms: 1_000, unless: Unless::Delivered };
+    let push = accept(message(PushKind::Identity, "a", None), audience);
+    store.apply(CommandBody::accept_push(push, vec![AcceptOption::Fallback(options)]));
+    store.at_ms += 2_000;
+    let step = FallbackChange::HandOver { due_before_ms: store.at_ms, limit: 100, local_minutes: [].into() };
+    store.apply(CommandBody::Fallback(step));
+    let place = store.tables.webhook(APP, Feed::Fallback).unwrap().place;
+    store.tables.hand_overs(place, 100).items.iter().map(|item| item.no.0).collect()
 }

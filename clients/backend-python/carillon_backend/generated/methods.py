@@ -745,6 +745,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     "HookLogin": {"headers": "map:"},
     "ImportDevicesResponse": {
         "added": "int64",
+        "addressTaken": "int64",
         "changed": "int64",
         "deleted": "int64",
         "duplicates": "int64",

@@ -669,6 +669,11 @@ class ImportDevicesResponse(TypedDict):
 
     added: int
     """Terminals that were registered."""
+    address_taken: int
+    """
+    Devices whose address another terminal has taken since their last import, and keeps. Import them once more after all
+    other devices: they get the address back if that terminal has become `unreachable`, or has another native address.
+    """
     changed: int
     """Registered terminals for which something differs from the previous import."""
     deleted: int

@@ -820,6 +820,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   HookLogin: { headers: 'map:' },
   ImportDevicesResponse: {
     added: 'int64',
+    addressTaken: 'int64',
     changed: 'int64',
     deleted: 'int64',
     duplicates: 'int64',

@@ -1278,6 +1278,11 @@ export interface components {
     ImportDevicesResponse: {
       /** @description Terminals that were registered. */
       added: number;
+      /**
+       * @description Devices whose address another terminal has taken since their last import, and keeps. Import them once more after all
+       *     other devices: they get the address back if that terminal has become `unreachable`, or has another native address.
+       */
+      addressTaken: number;
       /** @description Registered terminals for which something differs from the previous import. */
       changed: number;
       /** @description Devices that were in an earlier import with the same address, and have no terminal now. They are not registered again. */

@@ -63,13 +63,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     if !validity.covers(&authority) {
         return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
     }
-    let mut unreachable = BTreeSet::new();
-    for device in devices.iter().filter(|device| device.is_unreachable) {
-        unreachable.extend(numbers::find(txn, app, &device.terminal.id)?);
-    }
-    let changes = devices
-        .into_iter()
-        .map(|device| compare(txn, app, &validity, restores_deleted, &unreachable, device));
+    let changes = devices.into_iter().map(|device| compare(txn, app, &validity, restores_deleted, device));
     let changes = changes.collect::<Result<Vec<_>, _>>()?;
     let declined = changes.iter().flat_map(|it| &it.device.declined_categories).map(String::as_str);
     if !categories::has_room(txn, app, declined.collect::<BTreeSet<_>>())? {
@@ -103,6 +97,9 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
                 }
             }
         }
+        let is_taken = device.address.is_none() && holder.is_some() && holder != no;
+        counts.address_taken +=
+            u64::from(is_taken && matches!(outcome, Outcome::Changed | Outcome::Unchanged));
         let (id, no) = (&device.terminal.id, if outcome.registers() { nos.next() } else { no });
         if let Some(row) = row {
             txn.put(keys::imported(app, id), &row);
@@ -146,13 +143,12 @@ impl Outcome {
     }
 }
 
-/// Compares a device with what was last imported for its id. `unreachable` has the command's unreachable terminals.
+/// Compares a device with what was last imported for its id.
 fn compare(
     txn: &Txn<'_>,
     app: AppId,
     validity: &Validity,
     restores_deleted: bool,
-    unreachable: &BTreeSet<TerminalNo>,
     mut device: Device,
 ) -> Result<Change, StoreError> {
     let no = numbers::find(txn, app, &device.terminal.id)?.filter(|no| no.is_registered());
@@ -161,7 +157,7 @@ fn compare(
     let last = txn.read::<ImportedRow>(&keys::imported(app, &terminal.id))?;
     let target = address.as_ref().map(|address| address.target.clone());
     let is_native = address.as_ref().is_some_and(Address::is_native);
-    let stored = no.map(|no| txn.read::<AddressRow>(&keys::wake_address(no))).transpose()?.flatten();
+    let stored = no.map(|no| address_of(txn, no)).transpose()?.flatten();
     let is_updated =
         no.is_some() && last.as_ref().is_some_and(|row| row.has_library) || uses_library(txn, no, is_native)?;
     // The updated app may have registered the address under another id.
@@ -190,16 +186,17 @@ fn compare(
         declined_categories: declined_categories.clone(),
         has_library: is_updated,
     };
-    let is_stale = match (stored, holder) {
+    let is_stale = match (stored, no, holder) {
         // The terminal still has the address, but it is void, or for another SDK.
-        (Some(stored), _) if holder == no => {
+        (Some(stored), ..) if holder == no => {
             Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
         }
         // Another terminal has taken the address, and has no use for it any more.
-        (None, Some(holder)) => {
-            let held = txn.read::<AddressRow>(&keys::wake_address(holder))?;
-            unreachable.contains(&holder) || held.is_some_and(|held| !validity.covers(&held.authority))
-        }
+        (None, _, Some(holder)) => address_of(txn, holder)?.is_some_and(|it| !validity.covers(&it.authority)),
+        (None, Some(no), None) if address.is_some() => match wake_address::successors(txn, no)?.last() {
+            Some((last, _)) => address_of(txn, *last)?.is_some_and(|it| it.address.is_native()),
+            None => false,
+        },
         _ => false,
     };
     let is_same = row == old && (before.is_some() || *is_unreachable);
@@ -232,8 +229,11 @@ fn compare(
 fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Result<bool, StoreError> {
     let Some(no) = no else { return Ok(false) };
     Ok(txn.get(&keys::inbox(no))?.is_some()
-        || is_native
-            && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| !row.address.is_native()))
+        || is_native && address_of(txn, no)?.is_some_and(|row| !row.address.is_native()))
+}
+
+fn address_of(txn: &Txn<'_>, no: TerminalNo) -> Result<Option<AddressRow>, StoreError> {
+    txn.read(&keys::wake_address(no))
 }
 
 fn hash_address(address: &Address) -> u64 {

@@ -229,6 +229,35 @@ async fn a_device_that_has_lost_its_permission_gets_the_fallback_and_a_repeated_
 }
 
 #[tokio::test]
+async fn a_token_that_moves_between_ids_reaches_its_phone_once_and_causes_no_fallback() {
+    let site = Site::start(1).await;
+    site.run(&format!("webhook set --fallback {}", site.receiver.url)).await;
+    let phone = site.mock.device(Kind::Apns);
+    let import = async |rows: &[(&str, &str)]| {
+        let rows = rows.iter().map(|(id, state)| {
+            format!("{id},{},0,{state}\n", if *state == "f,1" { phone.token() } else { "" })
+        });
+        let text = format!(
+            "id,identifier,device_type,invalid_identifier,notification_types\n{}",
+            rows.collect::<String>()
+        );
+        site.run(&format!("import {}", site.write("export.csv", &text))).await["imported"].take()
+    };
+    let ids: Vec<_> = (0..1_000).map(|n| format!("gone-{n}")).collect();
+    let gone = ids.iter().map(|id| (id.as_str(), "t,0"));
+    let returning: Vec<_> = [("old", "f,1")].into_iter().chain(gone).chain([("new", "t,0")]).collect();
+
+    import(&[("old", "f,1")]).await;
+    for (rows, count, shown) in [(&[("new", "f,1")][..], "duplicates", 1), (&returning, "changed", 2)] {
+        assert_eq!(import(rows).await[count], 1);
+        let push = site.push("--to all --wake --fallback-after 3s").await;
+        assert_eq!(site.marked(push, 2).await["sent"], 1);
+        assert_eq!(site.handed_over(push).await, BTreeSet::new());
+        assert_eq!(phone.received().len(), shown);
+    }
+}
+
+#[tokio::test]
 async fn a_notification_that_could_wake_warns_until_the_app_wakes_by_default() {
     let site = Site::start(1).await;
     let device = site.mock.device(Kind::Fcm);

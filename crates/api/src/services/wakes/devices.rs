@@ -72,6 +72,7 @@ impl Services {
                     sums.duplicates += counts.duplicates;
                     sums.deleted += counts.deleted;
                     sums.removed_addresses += counts.removed_addresses;
+                    sums.address_taken += counts.address_taken;
                     continue;
                 }
                 Ok(other) => status::unexpected(&other),

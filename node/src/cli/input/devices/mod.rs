@@ -75,6 +75,8 @@ pub(in crate::cli) struct Row {
     pub content: Content,
     /// If the row still has a device, that lacks the values of these cells.
     pub faults: Vec<Fault>,
+    /// The ids and tokens for which a faulty row may hold an opt-out that cannot be saved.
+    pub in_doubt: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -168,20 +170,27 @@ impl<'a> Devices<'a> {
             Ok(found) => found,
             Err(error) => return Some(Err(error.to_string())),
         };
-        let device = match record {
-            Record::Object(json) => files::json::<DeviceRecord>(&json).and_then(DeviceRecord::checked),
-            Record::Line(_) => Err("expected a JSON object".to_owned()),
-        };
-        Some(Ok(device.map_or_else(
-            |why| Row::unreadable(line, why),
-            |device| Row { line, content: Content::Device(Box::new(device)), faults: Vec::new() },
-        )))
+        let unreadable = |why, in_doubt| Row::unreadable(line, Fault { column: None, why }, in_doubt);
+        Some(Ok(match record {
+            Record::Object(json) => {
+                match files::json::<DeviceRecord>(&json).and_then(DeviceRecord::checked) {
+                    Ok(device) => {
+                        let content = Content::Device(Box::new(device));
+                        Row { line, content, faults: Vec::new(), in_doubt: Vec::new() }
+                    }
+                    Err(why) => unreadable(why, DeviceRecord::in_doubt(&json)),
+                }
+            }
+            Record::Line(text) => {
+                unreadable("expected a JSON object".to_owned(), DeviceRecord::in_doubt(&text))
+            }
+        }))
     }
 }
 
 impl Row {
-    fn unreadable(line: usize, why: String) -> Self {
-        Self { line, content: Content::Unreadable, faults: vec![Fault { column: None, why }] }
+    fn unreadable(line: usize, fault: Fault, in_doubt: Vec<String>) -> Self {
+        Self { line, content: Content::Unreadable, faults: vec![fault], in_doubt }
     }
 }
 

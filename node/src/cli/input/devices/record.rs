@@ -51,6 +51,15 @@ impl DeviceRecord {
         object.get("id").is_some() && object.get("address").is_some_and(|address| !address.is_string())
     }
 
+    /// Returns what may be the id and the token in a faulty object, even if that is not valid JSON.
+    pub(super) fn in_doubt(json: &str) -> Vec<String> {
+        let value_of = |key: &str| {
+            let rest = json.split_once(key)?.1.trim_start().strip_prefix(':')?;
+            serde_json::Deserializer::from_str(rest).into_iter::<String>().next()?.ok()
+        };
+        ["\"id\"", "\"token\""].into_iter().filter_map(value_of).collect()
+    }
+
     /// Validates the device as the cluster will.
     pub(super) fn checked(self) -> Result<Device, String> {
         let Self {

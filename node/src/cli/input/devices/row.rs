@@ -54,8 +54,16 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
         );
         let at = cells.len().min(len);
         let name = columns.all.get(at).map_or("not in the header", |(_, name)| name);
-        let faults = vec![Fault { column: Some((at + 1, name.to_owned())), why }];
-        return Row { line, content: Content::Unreadable, faults };
+        let fault = Fault { column: Some((at + 1, name.to_owned())), why };
+        // The cells before the fault are in place if counted from the left, and the others from the right.
+        let padding = vec![String::new(); len.saturating_sub(cells.len())];
+        let [left, right] = [[&cells[..], &padding].concat(), [&padding, &cells[..]].concat()];
+        let names = |cells| Cells { columns, cells }.names();
+        return Row::unreadable(
+            line,
+            fault,
+            [names(&left[..len]), names(&right[right.len() - len..])].concat(),
+        );
     }
     for (cell, (role, _)) in cells.iter_mut().zip(&columns.all) {
         if NULLS[..if *role == Role::Tag { 2 } else { NULLS.len() }].contains(&cell.as_str()) {
@@ -76,11 +84,14 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
         }
     }
     let (cells, mut faults) = (Cells { columns, cells: &cells }, Vec::new());
-    let content = cells.device(&mut faults).unwrap_or_else(|fault| {
-        faults.push(fault);
-        cells.only_opt_outs().map_or(Content::Unreadable, |device| Content::Device(Box::new(device)))
-    });
-    Row { line, content, faults }
+    let (content, in_doubt) = match cells.device(&mut faults) {
+        Ok(content) => (content, Vec::new()),
+        Err(fault) => {
+            faults.push(fault);
+            cells.only_opt_outs()
+        }
+    };
+    Row { line, content, faults, in_doubt }
 }
 
 impl<'a> Cells<'a> {
@@ -126,23 +137,38 @@ impl<'a> Cells<'a> {
         Ok(Content::Device(Box::new(device)))
     }
 
-    /// Returns the opt-outs of a faulty row, if it has any and they can be read.
-    fn only_opt_outs(&self) -> Option<Device> {
+    /// Returns the opt-outs of a faulty row, and its [names](Self::names) if it may have others.
+    fn only_opt_outs(&self) -> (Content, Vec<String>) {
         let opted_out = !self.lacks_permission().unwrap_or(false)
             && (0..self.columns.all.len()).any(|at| self.opts_out(at).unwrap_or(false));
         let opted_out_categories: Vec<_> =
             self.category_names().filter(|name| check_category(name).is_ok()).collect();
-        let kind = self.kind().ok().and_then(Result::ok);
-        let address = kind.and_then(|kind| self.address(kind.as_deref()).ok().flatten());
-        let id = self.id(address.as_ref()).ok()??;
-        (opted_out || !opted_out_categories.is_empty()).then(|| Device {
-            id,
-            // A cell that cannot be read may be an opt-out.
-            address: address.filter(|_| opted_out || self.is_opted_out().is_ok()),
-            opted_out,
-            opted_out_categories,
-            ..Device::default()
-        })
+        let has_opt_outs = opted_out || !opted_out_categories.is_empty();
+        let is_certain = opted_out || (self.is_opted_out().is_ok() && self.categories().is_ok());
+        let address = self.readable_address();
+        match self.id(address.as_ref()).ok().flatten() {
+            _ if is_certain && !has_opt_outs => (Content::Unreadable, Vec::new()),
+            None => (Content::Unreadable, self.names()),
+            Some(id) => {
+                let device = Device { id, address, opted_out, opted_out_categories, ..Device::default() };
+                (Content::Device(Box::new(device)), if is_certain { Vec::new() } else { self.names() })
+            }
+        }
+    }
+
+    /// Returns the id and the token of a faulty row, as far as they can be read.
+    fn names(&self) -> Vec<String> {
+        let address = self.readable_address();
+        let id = self.id(address.as_ref()).ok().flatten();
+        // The keys or the kind may be what is faulty.
+        let cells = self.columns.all.iter().zip(self.cells);
+        let tokens = cells.filter(|((role, _), _)| matches!(role, Role::Token | Role::Address(_)));
+        let tokens = tokens.map(|(_, cell)| cell.clone()).chain(address.map(|address| address.token));
+        id.into_iter().chain(tokens).collect()
+    }
+
+    fn readable_address(&self) -> Option<DeviceAddress> {
+        self.address(self.kind().ok()?.ok()?.as_deref()).ok()?
     }
 
     /// Returns the kind of address that the row names, or as an inner error what is left out.

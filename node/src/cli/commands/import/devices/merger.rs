@@ -7,19 +7,24 @@ use cluster_grpc::admin::Device;
 /// A file's position among the arguments, and a row's in the file. One line of JSON can have many rows.
 pub(super) type Place = (u8, u32);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Merger {
     with_repeated_id: HashSet<Place>,
     with_repeated_address: HashSet<Place>,
+    in_doubt: HashSet<Place>,
     /// The opt-outs of the replaced rows so far.
     by_id: HashMap<String, Device>,
     by_token: HashMap<String, Device>,
 }
 
 impl Merger {
-    /// Takes the places of the rows that a later row replaces.
-    pub(super) fn new(with_repeated_id: HashSet<Place>, with_repeated_address: HashSet<Place>) -> Self {
-        Self { with_repeated_id, with_repeated_address, ..Self::default() }
+    /// Takes the places of the rows that a later row replaces, and of those that a faulty row may have opted out.
+    pub(super) fn new(
+        with_repeated_id: HashSet<Place>,
+        with_repeated_address: HashSet<Place>,
+        in_doubt: HashSet<Place>,
+    ) -> Self {
+        Self { with_repeated_id, with_repeated_address, in_doubt, ..Self::default() }
     }
 
     /// Takes the rows in order, and returns what to send for each.
@@ -30,7 +35,8 @@ impl Merger {
         let token = device.address.as_ref().map(|address| address.token.clone());
         let has_repeated_id = self.with_repeated_id.contains(&place);
         if has_repeated_id || self.with_repeated_address.contains(&place) {
-            let opt_outs = only_opt_outs(device)?;
+            let opt_outs =
+                Some(unreachable(device)).filter(|it| it.opted_out || !it.opted_out_categories.is_empty())?;
             if let Some(token) = token {
                 add_opt_outs(self.by_token.entry(token).or_default(), &opt_outs);
             }
@@ -44,18 +50,12 @@ impl Merger {
         if let Some(earlier) = token.and_then(|token| self.by_token.remove(&token)) {
             add_opt_outs(&mut device, &earlier);
         }
-        Some(device)
+        Some(if self.in_doubt.contains(&place) { unreachable(device) } else { device })
     }
 }
 
-fn only_opt_outs(Device { id, opted_out, opted_out_categories, .. }: Device) -> Option<Device> {
-    (opted_out || !opted_out_categories.is_empty()).then(|| Device {
-        id,
-        opted_out,
-        opted_out_categories,
-        unreachable: true,
-        ..Device::default()
-    })
+fn unreachable(Device { id, opted_out, opted_out_categories, .. }: Device) -> Device {
+    Device { id, opted_out, opted_out_categories, unreachable: true, ..Device::default() }
 }
 
 fn add_opt_outs(device: &mut Device, from: &Device) {

@@ -1,6 +1,7 @@
 //! Imports the devices of another push service. Each file is read twice: once to check it, and once while sending.
 
 mod merger;
+mod send;
 mod survey;
 
 use std::{
@@ -12,17 +13,16 @@ use clap::Args;
 use cluster_grpc::admin;
 use cluster_proto::Level;
 use serde::Serialize;
-use tokio::sync::mpsc;
 
 use self::{
-    merger::Merger,
+    send::Imported,
     survey::{Found, Survey},
 };
 use crate::cli::{
     Failure,
     client::{Client, level, rpc},
     input::{
-        devices::{Content, Devices, Options, Row, Sdk, UNREACHABLE},
+        devices::{Devices, Options, Sdk, UNREACHABLE},
         files::named,
     },
     output::{
@@ -32,9 +32,6 @@ use crate::cli::{
     },
 };
 
-const CALL_DEVICES_MAX: usize = 1_000;
-/// Half of what a node takes in a request.
-const CALL_LEN_MAX: usize = 2 * 1024 * 1024;
 const NUMERIC_IDS: &str = "Some ids are numbers. If another table has the same numbers for other devices, its rows \
                            would replace these: then pass --ignore-columns id.";
 
@@ -67,20 +64,6 @@ struct Report {
     imported: Option<Imported>,
     advice: Vec<String>,
 }
-
-#[derive(Debug, Default, Serialize)]
-struct Imported {
-    added: u64,
-    changed: u64,
-    unchanged: u64,
-    have_library: u64,
-    duplicates: u64,
-    deleted: u64,
-    removed_addresses: u64,
-}
-
-/// The devices of one call, and the file and line of the first.
-type Call = ((usize, usize), Vec<admin::Device>);
 
 impl DeviceArgs {
     pub(super) fn is_given(&self) -> bool {
@@ -148,19 +131,8 @@ pub(super) async fn run(
     }
     if !dry_run {
         progress.step("sending");
-        let (counter, mut imported) =
-            (progress.counter(Some(*devices), Unit::Items("devices")), Imported::default());
-        let opened = files.iter().map(|file| Ok((file.clone(), args.reopen(file)?)));
-        let mut calls = read_calls(opened.collect::<Result<_, Failure>>()?, merger);
-        while let Some(call) = calls.recv().await {
-            let ((file, line), devices) = call.map_err(Failure::Refused)?;
-            let len = devices.iter().filter(|device| !device.unreachable).count();
-            let restore_deleted = args.restore_deleted;
-            let request = admin::ImportDevicesRequest { app: client.app.clone(), devices, restore_deleted };
-            let counts = client.call(request, rpc!(wakes.import_devices)).await;
-            imported.add(counts.map_err(|failure| stopped(&files[file], line, failure))?);
-            counter.add(len);
-        }
+        let counter = progress.counter(Some(*devices), Unit::Items("devices"));
+        let imported = send::all(files, args, merger, client, |len| counter.add(len)).await?;
         let Imported { added, changed, unchanged, have_library, deleted, .. } = imported;
         if added + changed + unchanged + have_library + deleted != *devices {
             return Err(Failure::Refused(
@@ -173,61 +145,8 @@ pub(super) async fn run(
     out.result(&report, || report.text())
 }
 
-/// Reads on a thread of its own, so that the next call is ready when one returns.
-fn read_calls(
-    files: Vec<(PathBuf, Devices<'static>)>,
-    mut merger: Merger,
-) -> mpsc::Receiver<Result<Call, String>> {
-    let (calls, receiver) = mpsc::channel(1);
-    // Health: the caller gets the outcome.
-    tokio::task::spawn_blocking(move || {
-        let (mut call, mut len) = (Call::default(), 0);
-        let rows = files.into_iter().enumerate().flat_map(|(file, (path, rows))| {
-            rows.enumerate()
-                .map(move |(at, row)| (file, at, row.map_err(|why| format!("{}: {why}", path.display()))))
-        });
-        for (file, at, row) in rows {
-            let (line, device) = match row {
-                Ok(Row { line, content: Content::Device(device), .. }) => (line, *device),
-                Ok(_) => continue,
-                Err(why) => return calls.blocking_send(Err(why)).ok(),
-            };
-            let Some(device) = merger.merge((file as u8, at as u32), device) else { continue };
-            if call.1.is_empty() {
-                (call.0, len) = ((file, line), 0);
-            }
-            len += prost::Message::encoded_len(&device);
-            call.1.push(device);
-            if call.1.len() == CALL_DEVICES_MAX || len >= CALL_LEN_MAX {
-                calls.blocking_send(Ok(std::mem::take(&mut call))).ok()?;
-            }
-        }
-        if call.1.is_empty() { None } else { calls.blocking_send(Ok(call)).ok() }
-    });
-    receiver
-}
-
 fn refused(file: &Path, why: &str) -> Failure {
     Failure::Refused(format!("{}: {why}\nNothing is imported.", file.display()))
-}
-
-fn stopped(file: &Path, line: usize, failure: Failure) -> Failure {
-    let file = file.display();
-    failure.after(&format!(
-        "the import stopped in the rows from line {line} of {file} on, and the same command continues there"
-    ))
-}
-
-impl Imported {
-    fn add(&mut self, counts: admin::ImportDevicesResponse) {
-        self.added += counts.added;
-        self.changed += counts.changed;
-        self.unchanged += counts.unchanged;
-        self.have_library += counts.have_library;
-        self.duplicates += counts.duplicates;
-        self.deleted += counts.deleted;
-        self.removed_addresses += counts.removed_addresses;
-    }
 }
 
 impl Report {
@@ -238,12 +157,21 @@ impl Report {
         counts.extend(addresses.iter().map(|(service, count)| (format!("  at {service}"), *count)));
         let mut more = vec![("  with a user", *with_user), ("  opted out", *opted_out)];
         if let Some(imported) = &self.imported {
-            let Imported { added, changed, unchanged, have_library, duplicates, deleted, removed_addresses } =
-                *imported;
+            let Imported {
+                added,
+                changed,
+                unchanged,
+                have_library,
+                duplicates,
+                deleted,
+                removed_addresses,
+                address_taken,
+            } = *imported;
             more.extend([("  new", added), ("  changed", changed), ("  unchanged", unchanged)]);
             more.extend([
                 ("  have a Carillon library by now", have_library),
                 ("  had another terminal's address", duplicates),
+                ("  have lost their address to another terminal", address_taken),
                 ("  stay deleted without --restore-deleted", deleted),
                 ("addresses removed from devices that are left out", removed_addresses),
             ]);

@@ -13,6 +13,8 @@ use super::merger::{Merger, Place};
 use crate::cli::input::devices::{Content, Row, UNREACHABLE};
 
 const FAULTS_SHOWN_MAX: usize = 20;
+/// What the report calls the devices in [`Row::in_doubt`].
+const IN_DOUBT: &str = "devices that a faulty row may have opted out";
 
 /// What the rows of the files hold.
 #[derive(Debug, Default, Serialize)]
@@ -36,6 +38,8 @@ pub(super) struct Survey {
     files: Vec<String>,
     services: Vec<Option<String>>,
     seen: Vec<Seen>,
+    /// The hashes of [`Row::in_doubt`].
+    in_doubt: HashSet<[u8; 12]>,
     pub(super) has_numeric_ids: bool,
 }
 
@@ -49,6 +53,7 @@ struct Seen {
     has_user: bool,
     is_opted_out: bool,
     is_unreachable: bool,
+    is_in_doubt: bool,
 }
 
 impl Survey {
@@ -60,7 +65,8 @@ impl Survey {
         let file =
             self.files.len().try_into().map_err(|_| "there are too many files: import some at a time")?;
         for (at, row) in rows.enumerate() {
-            let Row { line, content, faults } = row?;
+            let Row { line, content, faults, in_doubt } = row?;
+            self.in_doubt.extend(in_doubt.iter().map(|name| hash(name)));
             for fault in faults {
                 self.found.add_fault(|| format!("{name}: line {line}{fault}"));
             }
@@ -94,12 +100,13 @@ impl Survey {
             has_user: device.alias.as_ref().is_some_and(|alias| !alias.is_empty()),
             is_opted_out: device.opted_out,
             is_unreachable: device.unreachable,
+            is_in_doubt: false,
         });
     }
 
     /// Returns an error if two files give one id to different devices.
     pub(super) fn finish(self) -> Result<(Found, Merger), String> {
-        let Self { mut found, files, services, mut seen, .. } = self;
+        let Self { mut found, files, services, mut seen, in_doubt, .. } = self;
         let name = |row: &Seen| format!("{}: line {}", files[usize::from(row.place.0)], row.line);
         seen.sort_unstable_by_key(|row| (row.id_hash, row.place));
         for rows in seen.chunk_by(|a, b| a.id_hash == b.id_hash) {
@@ -117,9 +124,15 @@ impl Survey {
                 ));
             }
         }
+        for row in &mut seen {
+            row.is_in_doubt =
+                row.address_hash.iter().chain([&row.id_hash]).any(|hash| in_doubt.contains(hash));
+        }
         let with_repeated_id = keep_last(&mut seen, |row| Some(row.id_hash));
         let with_repeated_address = keep_last(&mut seen, |row| Some((row.service, row.address_hash?)));
         let unreachable = seen.extract_if(.., |row| row.is_unreachable).count();
+        let in_doubt: HashSet<_> =
+            seen.extract_if(.., |row| row.is_in_doubt && !row.is_opted_out).map(|row| row.place).collect();
         for row in seen {
             found.devices += 1;
             found.with_user += u64::from(row.has_user);
@@ -132,16 +145,17 @@ impl Survey {
             ("rows whose id a later row has", with_repeated_id.len()),
             ("rows whose address a later row has", with_repeated_address.len()),
             (UNREACHABLE, unreachable),
+            (IN_DOUBT, in_doubt.len()),
         ] {
             if count > 0 {
                 *found.left_out.entry(what).or_default() += count as u64;
             }
         }
-        Ok((found, Merger::new(with_repeated_id, with_repeated_address)))
+        Ok((found, Merger::new(with_repeated_id, with_repeated_address, in_doubt)))
     }
 }
 
-/// Keeps the last of the rows with one key, which is opted out if any of them is. Returns the places of the others.
+/// Keeps the last of the rows with one key, which is opted out or in doubt if any of them is. Returns the places of the others.
 fn keep_last<K: Ord>(rows: &mut Vec<Seen>, key: impl Fn(&Seen) -> Option<K>) -> HashSet<Place> {
     let mut removed = HashSet::new();
     rows.sort_unstable_by_key(|row| (key(row), Reverse(row.place)));
@@ -149,6 +163,7 @@ fn keep_last<K: Ord>(rows: &mut Vec<Seen>, key: impl Fn(&Seen) -> Option<K>) -> 
         let is_repeated = key(earlier).is_some() && key(earlier) == key(last);
         if is_repeated {
             last.is_opted_out |= earlier.is_opted_out;
+            last.is_in_doubt |= earlier.is_in_doubt;
             removed.insert(earlier.place);
         }
         is_repeated
@@ -240,6 +255,34 @@ mod tests {
             sent(&text),
             [("a".to_owned(), true, vec![], true), ("b".to_owned(), true, vec![], false)]
         );
+    }
+
+    #[test]
+    fn no_device_is_subscribed_that_a_faulty_row_may_have_opted_out() {
+        let [token, other] = ["ab", "cd"].map(|byte| byte.repeat(32));
+        let table = ["id,plan,apns,opted_out,opted_out_categories".to_owned(), format!("z,,{other},f,")];
+        let json =
+            |id: &str, token: &str| format!(r#"{{"id":"{id}","address":{{"kind":"apns","token":"{token}"}}"#);
+        let objects = [json("y", &"ef".repeat(32)) + "}", json("z", &other) + "}"];
+        let (row, object) = (format!("a,,{token},f,"), json("a", &token) + "}");
+        for (start, subscribed, faulty) in [
+            (&table, &row, format!("a,,{token},maybe,")),
+            (&table, &row, "a,,,maybe,".to_owned()),
+            (&table, &row, format!("b,,{},maybe,", token.to_uppercase())),
+            (&table, &row, format!("b,,{token},f,weekly news")),
+            (&table, &row, format!(",,{token},t,")),
+            (&table, &row, format!("b,gold,silver,{token},t,")),
+            (&table, &row, "a,gold".to_owned()),
+            (&objects, &object, json("b", &token) + r#","opted_out":"yes"}"#),
+            (&objects, &object, json("a", "") + r#","opted_out":true}"#),
+        ] {
+            for rows in [[subscribed, &faulty], [&faulty, subscribed]] {
+                let text = format!("{}\n{}\n{}", start.join("\n"), rows[0], rows[1]);
+                let reachable = sent(&text).into_iter().filter(|it| !it.3 && it.0 != "y").map(|it| it.0);
+                assert_eq!(reachable.collect::<Vec<_>>(), ["z"], "{text}");
+                assert_eq!(survey(&[&text]).unwrap().0.left_out[IN_DOUBT], 1, "{text}");
+            }
+        }
     }
 
     #[test]
