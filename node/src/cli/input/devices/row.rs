@@ -55,15 +55,7 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
         let at = cells.len().min(len);
         let name = columns.all.get(at).map_or("not in the header", |(_, name)| name);
         let fault = Fault { column: Some((at + 1, name.to_owned())), why };
-        // The cells before the fault are in place if counted from the left, and the others from the right.
-        let padding = vec![String::new(); len.saturating_sub(cells.len())];
-        let [left, right] = [[&cells[..], &padding].concat(), [&padding, &cells[..]].concat()];
-        let names = |cells| Cells { columns, cells }.names();
-        return Row::unreadable(
-            line,
-            fault,
-            [names(&left[..len]), names(&right[right.len() - len..])].concat(),
-        );
+        return Row::unreadable(line, fault, names_if_shifted(columns, &cells));
     }
     for (cell, (role, _)) in cells.iter_mut().zip(&columns.all) {
         if NULLS[..if *role == Role::Tag { 2 } else { NULLS.len() }].contains(&cell.as_str()) {
@@ -88,10 +80,24 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
         Ok(content) => (content, Vec::new()),
         Err(fault) => {
             faults.push(fault);
-            cells.only_opt_outs()
+            let (content, in_doubt) = cells.only_opt_outs();
+            // An additional cell that is empty may be the row's last one, pushed aside.
+            let is_shifted = cells.cells.len() > len;
+            (content, if is_shifted { names_if_shifted(columns, cells.cells) } else { in_doubt })
         }
     };
     Row { line, content, faults, in_doubt }
+}
+
+/// Returns what may be the id and the token of a row with too many or too few cells. The cells before the fault are in
+/// place if counted from the left, and the others if counted from the right. A first column is never after the fault.
+fn names_if_shifted(columns: &Columns, cells: &[String]) -> Vec<String> {
+    let len = columns.all.len();
+    let padding = vec![String::new(); len.saturating_sub(cells.len())];
+    let [left, mut right] = [[cells, &padding].concat(), [&padding, cells].concat()];
+    right.drain(..right.len() - len);
+    right[0].clone_from(&left[0]);
+    [&left[..len], &right].into_iter().flat_map(|cells| Cells { columns, cells }.names()).collect()
 }
 
 impl<'a> Cells<'a> {

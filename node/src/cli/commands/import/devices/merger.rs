@@ -35,8 +35,7 @@ impl Merger {
         let token = device.address.as_ref().map(|address| address.token.clone());
         let has_repeated_id = self.with_repeated_id.contains(&place);
         if has_repeated_id || self.with_repeated_address.contains(&place) {
-            let opt_outs =
-                Some(unreachable(device)).filter(|it| it.opted_out || !it.opted_out_categories.is_empty())?;
+            let opt_outs = only_opt_outs(device)?;
             if let Some(token) = token {
                 add_opt_outs(self.by_token.entry(token).or_default(), &opt_outs);
             }
@@ -50,12 +49,18 @@ impl Merger {
         if let Some(earlier) = token.and_then(|token| self.by_token.remove(&token)) {
             add_opt_outs(&mut device, &earlier);
         }
-        Some(if self.in_doubt.contains(&place) { unreachable(device) } else { device })
+        if self.in_doubt.contains(&place) { only_opt_outs(device) } else { Some(device) }
     }
 }
 
-fn unreachable(Device { id, opted_out, opted_out_categories, .. }: Device) -> Device {
-    Device { id, opted_out, opted_out_categories, unreachable: true, ..Device::default() }
+fn only_opt_outs(Device { id, opted_out, opted_out_categories, .. }: Device) -> Option<Device> {
+    (opted_out || !opted_out_categories.is_empty()).then(|| Device {
+        id,
+        opted_out,
+        opted_out_categories,
+        unreachable: true,
+        ..Device::default()
+    })
 }
 
 fn add_opt_outs(device: &mut Device, from: &Device) {
