@@ -3373,7 +3373,7 @@ export interface components {
             /**
              * Format: uint64
              * @description Devices whose address another terminal has taken since their last import, and keeps. Import them once more after all
-             *     other devices: they get the address back if that terminal has become `unreachable`, or has another native address.
+             *     other devices: they get the address back if that terminal has become `unreachable`.
              */
             addressTaken?: string;
             /**

@@ -220,13 +220,13 @@ fn an_unreachable_device_is_not_registered_and_loses_only_an_imported_native_add
 }
 
 #[test]
-fn an_address_returns_to_its_earlier_terminal_once_the_later_one_has_no_use_for_it() {
-    for (later, returns) in [(device(1, "a"), false), (unreachable(1), true), (device(1, "b"), true)] {
+fn an_address_returns_to_its_earlier_terminal_only_if_the_later_one_is_unreachable() {
+    for (later, returns) in [(device(1, "a"), false), (unreachable(1), true), (device(1, "b"), false)] {
         let mut store = store();
         import(&mut store, vec![device(0, "a")]);
         import(&mut store, vec![device(1, "a")]);
         assert_eq!(import(&mut store, vec![device(0, "a"), later]).address_taken, 1);
-        assert_eq!(import(&mut store, vec![device(0, "a")]).address_taken, u64::from(!returns));
+        assert_eq!(import(&mut store, vec![device(0, "a")]).changed, u64::from(returns));
         assert_eq!(store.tables.wake_addresses(APP, [no(&store, 0)]).len(), usize::from(returns));
     }
 }
@@ -298,7 +298,9 @@ fn a_terminal_whose_address_has_moved_leaves_the_fallback_to_its_successor() {
     let moved_on = Device { address: device(0, "b").address, ..ann(0) };
     for (later, audience, expected) in [
         (vec![ann(1)], vec![1, 2], vec![2]),
-        (vec![guest], vec![1, 2], vec![2]),
+        (vec![guest], vec![1, 2], vec![1, 2]),
+        (vec![ann(1), ann(2), Device { address: device(1, "b").address, ..ann(1) }], vec![1, 3], vec![3]),
+        (vec![ann(1), unreachable(1), ann(0), unreachable(0), ann(1)], vec![1, 2], vec![2]),
         (vec![ann(1), ann(2)], vec![1, 3], vec![3]),
         (vec![ann(1), Device { is_opted_out: true, ..ann(1) }], vec![1], vec![]),
         // The phone does not get this push, belongs to somebody else, or is another phone.
@@ -320,12 +322,16 @@ fn a_terminal_whose_address_has_moved_leaves_the_fallback_to_its_successor() {
 }
 
 #[test]
-fn an_app_that_is_updated_under_another_id_causes_one_fallback() {
+fn a_deleted_terminal_still_links_the_terminals_before_and_after_it() {
     let mut store = store();
     store.apply(set_webhook(APP));
     store.register(1);
-    import(&mut store, vec![device(7, "a")]);
+    for n in [7, 8] {
+        let terminal = NewTerminal { id: id(n), tags: None, alias: None };
+        import(&mut store, vec![Device { terminal, ..device(n, "a") }]);
+    }
     store.set_address(1, "a", Registrant::BackEnd);
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([3]) });
     assert_eq!(handed_over(&mut store, Audience::All), [1]);
 }
 

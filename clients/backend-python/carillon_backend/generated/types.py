@@ -672,7 +672,7 @@ class ImportDevicesResponse(TypedDict):
     address_taken: int
     """
     Devices whose address another terminal has taken since their last import, and keeps. Import them once more after all
-    other devices: they get the address back if that terminal has become `unreachable`, or has another native address.
+    other devices: they get the address back if that terminal has become `unreachable`.
     """
     changed: int
     """Registered terminals for which something differs from the previous import."""

@@ -1280,7 +1280,7 @@ export interface components {
       added: number;
       /**
        * @description Devices whose address another terminal has taken since their last import, and keeps. Import them once more after all
-       *     other devices: they get the address back if that terminal has become `unreachable`, or has another native address.
+       *     other devices: they get the address back if that terminal has become `unreachable`.
        */
       addressTaken: number;
       /** @description Registered terminals for which something differs from the previous import. */

@@ -102,28 +102,27 @@ impl Selection<'_> {
         opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals.clone().into())
     }
 
-    /// Returns whether the device and its user now have another terminal, which decides about the fallback.
+    /// Returns whether the device has another terminal now, which makes a fallback for this one needless.
     fn is_replaced(
         &self,
         tables: &impl Read,
         no: TerminalNo,
         terminal: &TerminalRow,
     ) -> Result<bool, StoreError> {
-        let has_other_user = |next: &TerminalRow| {
-            terminal
-                .attributes
-                .alias
-                .as_ref()
-                .zip(next.attributes.alias.as_ref())
-                .is_some_and(|(a, b)| a != b)
-        };
-        let successors = wake_address::successors(tables, no)?.into_iter();
-        let successors: RoaringBitmap =
-            successors.filter(|(_, next)| !has_other_user(next)).map(|(no, _)| no.0).collect();
-        Ok(!successors.is_empty()
-            && !(enough::in_audience(tables, self.push, &successors)?
-                | self.opted_out(tables, &successors)?)
-            .is_empty())
+        for (next, row) in wake_address::successors(tables, terminal.app, no)? {
+            let next = RoaringBitmap::from([next.0]);
+            let mut covered = enough::in_audience(tables, self.push, &next)?;
+            match (&terminal.attributes.alias, &row.attributes.alias) {
+                (Some(user), Some(other)) if user != other => continue,
+                // The successor's item would not name the user.
+                (Some(_), None) => covered = self.reached(tables, &covered)?,
+                _ => {}
+            }
+            if !(covered | self.opted_out(tables, &next)?).is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(super) fn reached_anywhere(

@@ -186,17 +186,13 @@ fn compare(
         declined_categories: declined_categories.clone(),
         has_library: is_updated,
     };
-    let is_stale = match (stored, no, holder) {
+    let is_stale = match (stored, holder) {
         // The terminal still has the address, but it is void, or for another SDK.
-        (Some(stored), ..) if holder == no => {
+        (Some(stored), _) if holder == no => {
             Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
         }
         // Another terminal has taken the address, and has no use for it any more.
-        (None, _, Some(holder)) => address_of(txn, holder)?.is_some_and(|it| !validity.covers(&it.authority)),
-        (None, Some(no), None) if address.is_some() => match wake_address::successors(txn, no)?.last() {
-            Some((last, _)) => address_of(txn, *last)?.is_some_and(|it| it.address.is_native()),
-            None => false,
-        },
+        (None, Some(holder)) => address_of(txn, holder)?.is_some_and(|it| !validity.covers(&it.authority)),
         _ => false,
     };
     let is_same = row == old && (before.is_some() || *is_unreachable);

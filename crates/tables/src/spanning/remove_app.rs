@@ -191,6 +191,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         keys::recent_departures_of(app),
         keys::spans_of(app),
         keys::imports(app),
+        keys::successors(app),
     ]) {
         let some = txn.keys(&all, left)?;
         left -= some.len();

@@ -294,7 +294,6 @@ pub(crate) fn remove(
             txn.delete(keys::sign_in(*no));
         }
         wake_address::forget(txn, app, *no)?;
-        wake_address::forget_successor(txn, *no)?;
         if txn.agreed.has_fallbacks {
             txn.delete(keys::user_left(*no));
         }

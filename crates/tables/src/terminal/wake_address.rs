@@ -156,12 +156,13 @@ pub(crate) fn put(
     if let Some(holder) = txn.read(&keys::wake_target(app, &row.address.target))? {
         let was_native = is_native(txn, holder)?;
         if was_native {
-            txn.put(keys::successor(holder), &no);
+            txn.put(keys::successor(app, holder), &no);
+            // Prevents a cycle.
+            txn.delete(keys::successor(app, no));
         }
         previous = Some(PreviousHolder { no: holder, was_native });
         forget(txn, app, holder)?;
     }
-    forget_successor(txn, no)?;
     if row.address.is_native() {
         txn.delete(keys::inbox(no));
     }
@@ -169,28 +170,22 @@ pub(crate) fn put(
     Ok(previous)
 }
 
-/// Returns the terminals that have taken a terminal's native address from one another. They are the same device.
+/// For a terminal without an address, returns those that have taken its native one in turn. They are the same device.
 pub(crate) fn successors(
     tables: &impl Read,
-    mut no: TerminalNo,
+    app: AppId,
+    no: TerminalNo,
 ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
-    let mut found = Vec::new();
-    while found.len() < SUCCESSORS_MAX
-        && let Some(next) = read(tables, &keys::successor(no))?
-    {
-        let Some(row) = read(tables, &keys::terminal(next))? else { break };
-        found.push((next, row));
-        no = next;
+    let (mut found, mut last) = (Vec::new(), no);
+    for _ in 0..SUCCESSORS_MAX {
+        let Some(next) = read(tables, &keys::successor(app, last))? else { break };
+        found.extend(read(tables, &keys::terminal(next))?.map(|row| (next, row)));
+        last = next;
+    }
+    if !found.is_empty() && tables.get(&keys::wake_address(no))?.is_some() {
+        found.clear();
     }
     Ok(found)
-}
-
-/// Ends the link of a terminal that is deleted or has an address again.
-pub(crate) fn forget_successor(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
-    if txn.agreed.has_wakes && txn.get(&keys::successor(no))?.is_some() {
-        txn.delete(keys::successor(no));
-    }
-    Ok(())
 }
 
 /// Like [`put`], for an address that no terminal has, and a terminal without an address or inbox.

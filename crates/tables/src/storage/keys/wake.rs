@@ -79,9 +79,14 @@ pub(crate) fn imports(app: AppId) -> Key {
     Builder::new(tag::IMPORTED).u32(app.0).done()
 }
 
-/// terminal → the terminal that has taken its native address.
-pub(crate) fn successor(no: TerminalNo) -> Key {
-    Builder::new(tag::SUCCESSOR).u32(no.0).done()
+/// (app, terminal) → the terminal that has taken its native address. The row outlives the terminal.
+pub(crate) fn successor(app: AppId, no: TerminalNo) -> Key {
+    Builder(successors(app)).u32(no.0).done()
+}
+
+/// The prefix of an app's [`successor`] keys.
+pub(crate) fn successors(app: AppId) -> Key {
+    Builder::new(tag::SUCCESSOR).u32(app.0).done()
 }
 
 /// terminal → what authorises its inbox.
