@@ -86,6 +86,8 @@ pub(super) struct Columns {
     pub(super) reader: Reader,
     /// Each name as the header has it.
     pub(super) all: Vec<(Role, String)>,
+    /// The header's cells, with the empty ones at its end.
+    pub(super) width: usize,
     pub(super) sdk: Sdk,
     pub(super) is_one_signal: bool,
 }
@@ -100,6 +102,7 @@ impl Columns {
         for separator in named.into_iter().chain(*b",;\t|") {
             let mut reader = ReaderBuilder::new().delimiter(separator).build();
             let mut names = csv::cells(&mut reader, line).unwrap_or_default();
+            let width = names.len();
             while names.pop_if(|name| name.is_empty()).is_some() {}
             let has = |wanted: &str| names.iter().any(|name| plain(name) == wanted);
             let is_one_signal = has("identifier") && has("devicetype");
@@ -129,6 +132,7 @@ impl Columns {
             let columns = Self {
                 reader,
                 all: names.into_iter().enumerate().map(with_role).collect(),
+                width,
                 sdk,
                 is_one_signal,
             };

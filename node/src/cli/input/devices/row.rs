@@ -47,9 +47,11 @@ struct Cells<'a> {
 
 pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Row {
     let len = columns.all.len();
-    if cells.len() < len || cells[len..].iter().any(|cell| !cell.is_empty()) {
+    // An additional cell that is empty may be the row's last one, pushed aside by a separator in another.
+    if !(len..=columns.width).contains(&cells.len()) || cells[len..].iter().any(|cell| !cell.is_empty()) {
         let why = format!(
-            "the row has {} cells, but the header has {len}: quote any cell that contains the separator",
+            "the row has {} cells, but the header has {len}: quote any cell that contains the separator, and if all rows \
+             end with a separator, end the header with one too",
             cells.len()
         );
         let at = cells.len().min(len);
@@ -80,10 +82,7 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
         Ok(content) => (content, Vec::new()),
         Err(fault) => {
             faults.push(fault);
-            let (content, in_doubt) = cells.only_opt_outs();
-            // An additional cell that is empty may be the row's last one, pushed aside.
-            let is_shifted = cells.cells.len() > len;
-            (content, if is_shifted { names_if_shifted(columns, cells.cells) } else { in_doubt })
+            cells.only_opt_outs()
         }
     };
     Row { line, content, faults, in_doubt }
@@ -95,7 +94,7 @@ fn names_if_shifted(columns: &Columns, cells: &[String]) -> Vec<String> {
     let len = columns.all.len();
     let padding = vec![String::new(); len.saturating_sub(cells.len())];
     let [left, mut right] = [[cells, &padding].concat(), [&padding, cells].concat()];
-    right.drain(..right.len() - len);
+    right.drain(..right.len().saturating_sub(columns.width));
     right[0].clone_from(&left[0]);
     [&left[..len], &right].into_iter().flat_map(|cells| Cells { columns, cells }.names()).collect()
 }

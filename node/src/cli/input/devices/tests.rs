@@ -97,6 +97,14 @@ fn a_faulty_row_keeps_its_opt_outs() {
 }
 
 #[test]
+fn a_row_is_no_wider_than_its_header_even_if_its_last_cell_is_empty() {
+    let row = |header: &str, cells: &str| read(&format!("{header}\n{},{cells}", apns())).unwrap().remove(0);
+    let shifted = row("apns,name,status,note", "Doe,Jo,unsubscribed,");
+    assert!(shifted.as_str().unwrap().contains("the row has 5 cells"), "{shifted}");
+    assert_eq!(row("apns,status,,", "unsubscribed,,")["opted_out"], true);
+}
+
+#[test]
 fn the_tables_of_common_back_ends_are_read_as_they_are_meant() {
     let (apns, upper) = (apns(), apns().to_uppercase());
     let meant = json!({
