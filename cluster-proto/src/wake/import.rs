@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Address;
-use crate::{AppId, attributes::NewTerminal, profile::ProfileChange};
+use crate::{AppId, TerminalNo, attributes::NewTerminal, profile::ProfileChange};
 
 /// Imports devices. Returns `Applied::Imported`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,4 +53,13 @@ pub struct ImportedRow {
     pub declined_categories: Vec<String>,
     /// The app has had a Carillon library. A sign-out removes its address, but not the library.
     pub has_library: bool,
+}
+
+/// The terminal that has taken another's native address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuccessorRow {
+    /// Its number.
+    pub no: TerminalNo,
+    /// `false` once the other terminal has had a new address. The row then only links earlier terminals to later ones.
+    pub is_current: bool,
 }

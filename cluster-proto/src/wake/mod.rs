@@ -17,7 +17,7 @@ pub use self::{
     },
     assignment::{AssignedWake, WakeContent, WakeReply, WakeRequest},
     command::{Attempt, AttemptResult, Click, InboxReport, WakeChange},
-    import::{Device, DeviceImport, ImportedRow},
+    import::{Device, DeviceImport, ImportedRow, SuccessorRow},
     push::{
         Form, JobRow, Mark, NOTIFICATION_TYPE, Overrides, RECALL_TYPE, Unwakeable, WakeOptions, WakePushRow,
     },

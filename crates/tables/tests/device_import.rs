@@ -335,6 +335,18 @@ fn a_deleted_terminal_still_links_the_terminals_before_and_after_it() {
     assert_eq!(handed_over(&mut store, Audience::All), [1]);
 }
 
+#[test]
+fn a_terminal_that_has_had_a_new_address_is_no_longer_replaced() {
+    let mut store = store();
+    store.apply(set_webhook(APP));
+    for (n, token) in [(0, "a"), (1, "a"), (0, "b")] {
+        let terminal = NewTerminal { id: id(n), tags: None, alias: None };
+        import(&mut store, vec![Device { terminal, ..device(n, token) }]);
+    }
+    store.apply(CommandBody::Revoke { app: APP, terminal: Some(id(0)), issued_until: 9 });
+    assert_eq!(handed_over(&mut store, Audience::All), [1, 2]);
+}
+
 /// Sends a push that reaches nobody, and returns the terminals that its fallback posts.
 fn handed_over(store: &mut Store, audience: Audience) -> Vec<u32> {
     let options = FallbackOptions { after_ms: 1_000, unless: Unless::Delivered };

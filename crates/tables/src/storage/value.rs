@@ -171,6 +171,7 @@ stored! {
     cluster_proto::wake::AddressRow => "wake address",
     cluster_proto::wake::InboxRow => "inbox",
     cluster_proto::wake::ImportedRow => "imported device",
+    cluster_proto::wake::SuccessorRow => "successor of a terminal",
     cluster_proto::wake::Overrides => "overrides of a push",
     cluster_proto::wake::WakePushRow => "wakes of a push",
     cluster_proto::wake::JobRow => "wake job",

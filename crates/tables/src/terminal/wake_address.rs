@@ -8,7 +8,7 @@ pub(crate) mod index;
 use cluster_proto::{
     AppId, Level, TerminalNo,
     rows::TerminalRow,
-    wake::{Address, AddressRow, InboxAccess, InboxRow, Target, WakeAppRow, WakeAuthority},
+    wake::{Address, AddressRow, InboxAccess, InboxRow, SuccessorRow, Target, WakeAppRow, WakeAuthority},
 };
 
 use super::{revocations, sign_ins};
@@ -156,12 +156,15 @@ pub(crate) fn put(
     if let Some(holder) = txn.read(&keys::wake_target(app, &row.address.target))? {
         let was_native = is_native(txn, holder)?;
         if was_native {
-            txn.put(keys::successor(app, holder), &no);
+            txn.put(keys::successor(app, holder), &SuccessorRow { no, is_current: true });
             // Prevents a cycle.
             txn.delete(keys::successor(app, no));
         }
         previous = Some(PreviousHolder { no: holder, was_native });
         forget(txn, app, holder)?;
+    }
+    if let Some(link) = txn.read::<SuccessorRow>(&keys::successor(app, no))? {
+        txn.put(keys::successor(app, no), &SuccessorRow { is_current: false, ..link });
     }
     if row.address.is_native() {
         txn.delete(keys::inbox(no));
@@ -170,20 +173,18 @@ pub(crate) fn put(
     Ok(previous)
 }
 
-/// For a terminal without an address, returns those that have taken its native one in turn. They are the same device.
+/// Returns the terminals that have taken a terminal's last address in turn, if that was native. They are the same device.
 pub(crate) fn successors(
     tables: &impl Read,
     app: AppId,
     no: TerminalNo,
 ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
-    let (mut found, mut last) = (Vec::new(), no);
+    let mut link = read::<SuccessorRow>(tables, &keys::successor(app, no))?.filter(|link| link.is_current);
+    let mut found = Vec::new();
     for _ in 0..SUCCESSORS_MAX {
-        let Some(next) = read(tables, &keys::successor(app, last))? else { break };
-        found.extend(read(tables, &keys::terminal(next))?.map(|row| (next, row)));
-        last = next;
-    }
-    if !found.is_empty() && tables.get(&keys::wake_address(no))?.is_some() {
-        found.clear();
+        let Some(SuccessorRow { no, .. }) = link else { break };
+        found.extend(read(tables, &keys::terminal(no))?.map(|row| (no, row)));
+        link = read(tables, &keys::successor(app, no))?;
     }
     Ok(found)
 }
