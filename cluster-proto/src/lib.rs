@@ -83,6 +83,7 @@ mod spelling;
 pub mod status;
 pub mod time;
 pub mod trace;
+pub mod user;
 pub mod wake;
 
 pub use access::join;

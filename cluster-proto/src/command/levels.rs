@@ -92,7 +92,7 @@ impl CommandBody {
             Self::SetStrictApps(_) => Level::V0_3,
             Self::Acme(_) | Self::SetNodeHosts(..) => Level::V0_4,
             Self::ChangeShared(_) => Level::V0_4,
-            Self::CreateAppWithRules { .. } | Self::ImportDevices(_) => Level::V0_4,
+            Self::CreateAppWithRules { .. } | Self::ImportDevices(_) | Self::User(_) => Level::V0_4,
             Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => level_of_wrapped(body, Level::V0_4),

@@ -573,6 +573,8 @@ pub enum CommandBody {
     },
     /// Imports devices from another push service.
     ImportDevices(Box<crate::wake::DeviceImport>),
+    /// Changes what an app stores about its users.
+    User(Box<crate::user::UserChange>),
 }
 
 impl CommandBody {

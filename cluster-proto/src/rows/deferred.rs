@@ -39,6 +39,8 @@ pub enum QueueId {
     Fallbacks,
     /// [`Work::IndexAddresses`]. Audiences that select by address are refused until it is done.
     Addresses,
+    /// The changes of an app's user records.
+    Users(AppId),
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.
@@ -106,6 +108,8 @@ pub enum Work {
     RequeueDeadlines(AppId, PushId),
     /// Indexes the wake addresses from before level 9 by their kind.
     IndexAddresses,
+    /// Gives these terminals the current records of their users.
+    ApplyRecords(TerminalSet),
 }
 
 /// An edge that was declared dead.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::AppId;
 
-/// An alias that terminals have, or had while a stored push went out.
+/// An alias that has a record, or that terminals have, or had while a stored push went out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AliasRow {
     /// The user's number within the app, from 1.

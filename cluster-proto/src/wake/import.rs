@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Address;
-use crate::{AppId, TerminalNo, attributes::NewTerminal, profile::ProfileChange};
+use crate::{AppId, TerminalNo, attributes::NewTerminal, profile::ProfileChange, user::RecordChange};
 
 /// Imports devices. Returns `Applied::Imported`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,6 +35,8 @@ pub struct Device {
     pub is_unreachable: bool,
     /// The sorted keys of the tags that leave with the user. Only a new terminal gets them.
     pub user_tag_keys: Vec<String>,
+    /// The terminal's alias, and the change to that user's record.
+    pub record: Option<(String, RecordChange)>,
 }
 
 /// What was last imported for an id. A repeated import skips the parts of a [`Device`] that are the same, so that it undoes
@@ -43,7 +45,7 @@ pub struct Device {
 pub struct ImportedRow {
     /// The hash of the alias.
     pub user: u64,
-    /// The hash of the tags and the profile.
+    /// The hash of the tags, the profile and the change to the record.
     pub attributes: u64,
     /// The hash of the address, without its [`super::NativeApp`].
     pub address: u64,

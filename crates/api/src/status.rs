@@ -230,7 +230,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::SignInOutdated => Reason::SignInOutdated,
         Refusal::TooManyWaiting(max) => return over_quota("waiting_pushes", *max, refusal),
         Refusal::OtherOwner | Refusal::TooManyTags => Reason::FieldInvalid,
-        Refusal::TooManyMergedTags(_) => {
+        Refusal::TooManyMergedTags(_) | Refusal::TooManyUserTags(_) => {
             return over_quota("tags", cluster_proto::limits::TAGS_MAX as u64, refusal);
         }
         Refusal::TooManyQuietHours => {

@@ -300,6 +300,9 @@ pub enum Refusal {
     /// Merging would give this terminal more than the maximum number of tags.
     #[error("merging would give the terminal {0:?} too many tags: remove some of its tags first")]
     TooManyMergedTags(String),
+    /// This user's record would have more than the maximum number of tags.
+    #[error("the user {0:?} would have too many tags: remove some with `carillon user set --remove-tag`")]
+    TooManyUserTags(String),
     /// The app has the maximum number of distinct quiet hours that are not on quarter hours.
     #[error(
         "the app's terminals have too many different quiet hours: use quarter hours, such as 22:15-07:00"

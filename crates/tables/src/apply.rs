@@ -16,6 +16,7 @@ use cluster_proto::{
     receipts::Feed,
     rows::Sender,
     sign_in::HandedPushes,
+    user::UserChange,
 };
 
 use super::{
@@ -33,7 +34,7 @@ use super::{
         log_out, lost_entries, profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
     },
     storage::{budget::Budget, error::StoreError, meter::Meter, position::EntryPosition, txn::Txn},
-    terminal::{connected, last_connection, opt_out, profile, registry, seen, users},
+    terminal::{connected, last_connection, opt_out, profile, records, registry, seen, users},
     wake,
 };
 use crate::{Applied, Refusal, weight::weight};
@@ -196,6 +197,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::WithHanded(handed, body) => with_handed(txn, origin, handed, *body),
         CommandBody::Terminal(change) => terminal_change(txn, change),
         CommandBody::Audience(change) => audience_change(txn, change),
+        CommandBody::User(change) => user_change(txn, *change),
 
         // Pushes.
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
@@ -310,6 +312,12 @@ fn audience_change(txn: &mut Txn<'_>, change: AudienceChange) -> Result<Applied,
         AudienceChange::SetCategoryOptOuts { app, category, names, is_out } => {
             opt_out::set_for_category(txn, app, &category, &names, is_out)
         }
+    }
+}
+
+fn user_change(txn: &mut Txn<'_>, change: UserChange) -> Result<Applied, StoreError> {
+    match change {
+        UserChange::SetRecord(app, alias, change) => records::set(txn, app, &alias, &change),
     }
 }
 

@@ -77,6 +77,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             has_wakes: false,
             has_fallbacks: false,
             has_enough: false,
+            has_records: false,
             has_quiet_hours: false,
             written_upto: PushId::default(),
             must_restart_deadlines: false,
@@ -110,6 +111,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.has_categories = read::<()>(&view, &keys::has_categories())?.is_some();
     view.agreed.has_wakes = read::<()>(&view, &keys::has_wakes())?.is_some();
     view.agreed.has_quiet_hours = read::<()>(&view, &keys::has_quiet_hours())?.is_some();
+    view.agreed.has_records = read::<()>(&view, &keys::has_records())?.is_some();
     view.agreed.has_enough = read::<()>(&view, &keys::has_enough())?.is_some();
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
     view.agreed.written_upto = PushId(read(&view, &keys::written_upto())?.unwrap_or(0));

@@ -13,6 +13,7 @@ use cluster_proto::{
     fallback::{ADMITTED_MAX, FallbackChange},
     limits::SMALL_AUDIENCE_MAX,
     login::LoginChange,
+    user::{RecordChange, UserChange},
     wake::{AttemptResult, Device, WakeChange},
 };
 
@@ -162,6 +163,9 @@ pub fn weight(body: &CommandBody) -> u64 {
         | Body::Audience(AudienceChange::SetCategoryOptOuts { names, .. }) => len(names) * SMALL,
         Body::Import(change) => of_import(change),
         Body::ImportDevices(import) => SMALL + import.devices.iter().map(weight_of_device).sum::<u64>(),
+        Body::User(change) => match &**change {
+            UserChange::SetRecord(_, _, change) => of_record(change),
+        },
         Body::Login(change) => of_login(change),
         Body::Wake(change) => of_wake(change),
         Body::Access(AccessChange::NoteTokens(tokens)) => len(tokens) * SMALL,
@@ -280,10 +284,18 @@ fn of_new(terminal: &NewTerminal) -> u64 {
     TERMINAL + terminal.tags.as_deref().map_or(0, len) + u64::from(terminal.alias.is_some()) * TERMINAL
 }
 
+fn of_record(change: &RecordChange) -> u64 {
+    SMALL + TERMINALS_PER_ALIAS * (TERMINAL + len(&change.set) + len(&change.remove))
+}
+
 /// Returns what a device adds to the [`weight`] of an import.
 fn weight_of_device(device: &Device) -> u64 {
     let opt_outs = u64::from(device.is_opted_out) + len(&device.declined_categories);
-    2 * TERMINAL + of_new(&device.terminal) + (u64::from(device.address.is_some()) + opt_outs) * SMALL
+    let record = device.record.as_ref().map_or(0, |(_, change)| 2 * SMALL + len(&change.set));
+    2 * TERMINAL
+        + record
+        + of_new(&device.terminal)
+        + (u64::from(device.address.is_some()) + opt_outs) * SMALL
 }
 
 impl Tables {

@@ -43,6 +43,7 @@ fn device(n: u32, token: &str) -> Device {
         declined_categories: Vec::new(),
         is_unreachable: false,
         user_tag_keys: Vec::new(),
+        record: None,
     }
 }
 

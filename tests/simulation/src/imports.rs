@@ -26,6 +26,7 @@ pub(crate) fn command(terminal: usize, operation: usize) -> CommandBody {
         declined_categories: Vec::new(),
         is_unreachable: false,
         user_tag_keys: Vec::new(),
+        record: None,
     };
     CommandBody::ImportDevices(Box::new(DeviceImport {
         app: AppId::DEFAULT,

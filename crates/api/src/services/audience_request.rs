@@ -11,7 +11,7 @@ use cluster_proto::{
     wake::AddressKind,
 };
 use fabric_core::{
-    audience::{ParseError, parse},
+    audience::{self, ParseError, parse},
     profile::{parse_language, parse_time_zone},
 };
 use tables::Tables;
@@ -40,6 +40,19 @@ pub(super) fn read_expression(text: &str) -> Result<Audience, Status> {
 /// Returns the text of an audience that is one expression.
 pub(super) fn text(asked: Option<&admin::Audience>) -> Option<&str> {
     if let Some(Of::Expression(text)) = &asked?.of { Some(text) } else { None }
+}
+
+/// Returns whether an audience has a term `user`, which is read like `alias`, and makes a scheduled audience late.
+pub(super) fn names_user(asked: Option<&admin::Audience>) -> bool {
+    match asked.and_then(|asked| asked.of.as_ref()) {
+        Some(Of::User(_)) => true,
+        Some(Of::Expression(text)) => audience::names_user(text),
+        Some(Of::And(admin::And { members }) | Of::Or(admin::Or { members })) => {
+            members.iter().any(|member| names_user(Some(member)))
+        }
+        Some(Of::Not(member) | Of::Users(member)) => names_user(Some(member)),
+        _ => false,
+    }
 }
 
 /// Returns a warning for each tag key in the audience that no terminal has.
@@ -82,6 +95,7 @@ impl Reader {
             Of::All(_) => Ok(Audience::All),
             Of::Topic(_) => Ok(Audience::Topic),
             Of::Aliases(list) => aliases(&format!("{path}.aliases.names"), list.names),
+            Of::User(list) => aliases(&format!("{path}.user.names"), list.names),
             Of::Tag(tag) => tag_at(&format!("{path}.tag"), tag),
             Of::Online(_) => Ok(Audience::Online),
             Of::Offline(_) => Ok(Audience::Offline),

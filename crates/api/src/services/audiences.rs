@@ -29,6 +29,11 @@ impl Audiences for Services {
         let asked = request.into_inner();
         let (app, app_name) = self.app_for(&caller, &asked.app).await?;
         validate::name("name", "the name of an audience", &asked.name)?;
+        if audience_request::names_user(asked.audience.as_ref()) {
+            let why =
+                "a saved audience cannot use user: write alias, and give a scheduled push late_audience";
+            return Err(validate::wrong(Reason::AudienceInvalid, "audience", why));
+        }
         let mut audience = audience_request::read(asked.audience)?;
         let is_of_a_push = |part: &Audience| {
             matches!(part, Audience::Topic | Audience::Online | Audience::Offline | Audience::Saved(_))

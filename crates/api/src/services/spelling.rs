@@ -84,6 +84,10 @@ pub(super) fn of_terminal(terminal: &NewTerminal) -> Option<String> {
     not_composed(tags.chain(terminal.alias.as_deref().map(Name::Alias)))
 }
 
+pub(super) fn of_user(alias: &str, tags: &[(String, String)]) -> Option<String> {
+    not_composed(tags.iter().map(|(key, value)| Name::Tag(key, value)).chain([Name::Alias(alias)]))
+}
+
 fn collect<'a>(audience: &'a Audience, names: &mut Vec<Name<'a>>) {
     match audience {
         Audience::Aliases(all) => {

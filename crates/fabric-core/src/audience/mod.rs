@@ -4,7 +4,7 @@
 //! or      = and { "or" and }
 //! and     = not { "and" not }
 //! not     = "not" not | "(" or ")" | "users(" or ")" | leaf
-//! leaf    = "terminal:" values | "alias:" values | "tag:" value "=" values
+//! leaf    = "terminal:" values | "alias:" values | "user:" values | "tag:" value "=" values
 //!         | "topic" | "all" | "online" | "offline"
 //!         | "delivered:" push | "pending:" push | "sample:" percent "-" percent "%" | "seen:" days "d"
 //!         | "displayed:" push | "opened:" push | "saved:" value | "tag:" value ( "<" | "<=" | ">=" | ">" ) bound
@@ -21,7 +21,7 @@ mod parse;
 mod text;
 
 pub use self::{
-    parse::{ParseError, parse},
+    parse::{ParseError, names_user, parse},
     text::Text,
 };
 

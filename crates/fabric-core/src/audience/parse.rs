@@ -30,9 +30,10 @@ pub struct ParseError {
 
 /// Characters shown on each side of the place.
 const SHOWN_MAX: usize = 60;
-const LEAVES: [&str; 21] = [
+const LEAVES: [&str; 22] = [
     "terminal:",
     "alias:",
+    "user:",
     "tag:",
     "topic",
     "all",
@@ -56,13 +57,19 @@ const LEAVES: [&str; 21] = [
 
 /// Reads an audience expression.
 pub fn parse(text: &str) -> Result<Audience, ParseError> {
-    let mut parser = Parser { text, at: 0, nesting: 0, leaves: 0, names: 0 };
+    let mut parser = Parser::new(text);
     let audience = parser.any_of()?;
     if parser.at < text.len() {
         return Err(parser.error("expected `and`, `or` or the end"));
     }
     audience.check_size().map_err(|error| parser.too_large(0, error))?;
     Ok(audience)
+}
+
+/// Returns whether an expression has a term `user:`, which [`parse`] reads like `alias:`.
+pub fn names_user(text: &str) -> bool {
+    let mut parser = Parser::new(text);
+    text.contains("user:") && parser.any_of().is_ok() && parser.names_user
 }
 
 struct Parser<'a> {
@@ -72,9 +79,14 @@ struct Parser<'a> {
     nesting: usize,
     leaves: usize,
     names: usize,
+    names_user: bool,
 }
 
 impl<'a> Parser<'a> {
+    fn new(text: &'a str) -> Self {
+        Self { text, at: 0, nesting: 0, leaves: 0, names: 0, names_user: false }
+    }
+
     fn any_of(&mut self) -> Result<Audience, ParseError> {
         self.several("or", Self::all_of, Audience::Or)
     }
@@ -112,7 +124,7 @@ impl<'a> Parser<'a> {
             self.skip_spaces();
             if !self.takes("(") {
                 return Err(
-                    self.error("expected `(`, as in users(opened:7); to name a user, write alias:NAME")
+                    self.error("expected `(`, as in users(opened:7); to name a user, write user:NAME")
                 );
             }
             Audience::Users(Box::new(self.nested(start, Self::parenthesised)?))
@@ -180,7 +192,8 @@ impl<'a> Parser<'a> {
         }
         match word {
             "terminal" => self.list(TerminalId::new).map(Audience::Terminals),
-            "alias" => {
+            "alias" | "user" => {
+                self.names_user |= word == "user";
                 let alias = |name: String| check_alias(&name).map(|()| name);
                 self.list::<_, LabelError>(alias).map(Audience::Aliases)
             }
@@ -550,6 +563,8 @@ mod tests {
         reads("offline", Audience::Offline);
         reads("terminal:tv-1,tv:2", Audience::Terminals(vec![id("tv-1"), id("tv:2")]));
         reads("alias:user-7,user-8", Audience::Aliases(vec!["user-7".into(), "user-8".into()]));
+        assert_eq!(parse("user:ada"), parse("alias:ada"));
+        assert!(names_user("all and not user:ada") && !names_user("alias:user:ada or tag:a=\"user:b\""));
         reads("tag:os=android", tag("os", "android"));
         reads("tag:expr=a=b", tag("expr", "a=b"));
         reads("woken:7", Audience::Woken(PushId(7)));
@@ -570,7 +585,7 @@ mod tests {
         let inside = Audience::Or(vec![tag("os", "tv"), Audience::HasTag("beta".to_owned())]);
         reads("not users (tag:os=tv or has:beta)", not(Audience::Users(Box::new(inside))));
         assert!(parse("users(delivered:c=sale) and not users(opened:c=sale)").is_ok());
-        assert!(wrong("users:ada").contains("write alias:NAME"));
+        assert!(wrong("users:ada").contains("write user:NAME"));
         assert!(wrong(&"users(".repeat(100_000)).contains("levels deep"));
     }
 

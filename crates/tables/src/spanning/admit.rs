@@ -17,7 +17,7 @@ use crate::{
         sets::PushSets,
     },
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{numbers, owners, registry, revocations, sign_ins},
+    terminal::{numbers, overlay, owners, registry, revocations, sign_ins},
 };
 
 /// Returns `Applied::SignedIn` if the login has signed another user out.
@@ -45,7 +45,8 @@ pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login) -> Result<Applied, StoreEr
 /// A change of alias is a logout: what was pushed to the old alias must not reach the next user.
 fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, StoreError> {
     let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(Applied::Done) };
-    let inherited = sign_ins::inherited(txn, no, &row.attributes, login.terminal.alias.as_deref())?;
+    let own = overlay::own(txn, no, &row.attributes)?;
+    let inherited = sign_ins::inherited(txn, no, &own, login.terminal.alias.as_deref())?;
     let Attributes { tags, alias } = login.attributes_after(&inherited);
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));

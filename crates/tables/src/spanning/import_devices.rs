@@ -3,7 +3,7 @@
 //! Only the parts that differ from an id's [previous import](ImportedRow) are applied. Opt-outs follow the address,
 //! because one device can have several ids.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, TerminalNo,
@@ -22,7 +22,7 @@ use crate::{
     terminal::{
         categories,
         new_opt_outs::NewOptOuts,
-        numbers, sign_ins,
+        numbers, records, sign_ins,
         wake_address::{self, Validity},
     },
     wake::settings,
@@ -69,6 +69,14 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     if !categories::has_room(txn, app, declined.collect::<BTreeSet<_>>())? {
         return Ok(Applied::Refused(Refusal::TooManyCategories));
     }
+    let mut changed_records = BTreeMap::new();
+    for (alias, change) in changes.iter().flat_map(|it| &it.device.record) {
+        let before = changed_records.remove(alias).map_or_else(|| records::of(txn, app, alias), Ok)?;
+        match records::check(&before, alias, change) {
+            Ok(after) => changed_records.insert(alias.clone(), after),
+            Err(refusal) => return Ok(Applied::Refused(refusal)),
+        };
+    }
     let registrations =
         changes.iter().filter(|it| it.outcome.registers()).map(|Change { device, .. }| Registration {
             terminal: device.terminal.clone(),
@@ -80,6 +88,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
         refused => return Ok(refused),
     };
     settings::enable(txn, app)?;
+    changed_records.iter().try_for_each(|(alias, record)| records::store(txn, app, alias, record))?;
 
     let (mut counts, mut opt_outs) = (ImportCounts::default(), NewOptOuts::default());
     let (mut of_targets, mut assigned) = (Vec::new(), BTreeSet::new());
@@ -152,8 +161,9 @@ fn compare(
     mut device: Device,
 ) -> Result<Change, StoreError> {
     let no = numbers::find(txn, app, &device.terminal.id)?.filter(|no| no.is_registered());
-    let Device { terminal, profile, address, is_opted_out, declined_categories, is_unreachable, .. } =
-        &device;
+    let Device {
+        terminal, profile, address, is_opted_out, declined_categories, is_unreachable, record, ..
+    } = &device;
     let last = txn.read::<ImportedRow>(&keys::imported(app, &terminal.id))?;
     let target = address.as_ref().map(|address| address.target.clone());
     let is_native = address.as_ref().is_some_and(Address::is_native);
@@ -177,10 +187,10 @@ fn compare(
             address.is_native() && hash_address(address) == old.address && validity.covers(authority)
         });
     // A file without a part must not make the next file's part look new.
-    let has_attributes = terminal.tags.is_some() || !profile.is_empty();
+    let has_attributes = terminal.tags.is_some() || !profile.is_empty() || record.is_some();
     let row = ImportedRow {
         user: terminal.alias.as_ref().map_or(old.user, hash),
-        attributes: if has_attributes { hash(&(&terminal.tags, profile)) } else { old.attributes },
+        attributes: if has_attributes { hash(&(&terminal.tags, profile, record)) } else { old.attributes },
         address: address_hash.unwrap_or(old.address),
         is_opted_out: *is_opted_out,
         declined_categories: declined_categories.clone(),
@@ -212,6 +222,9 @@ fn compare(
     }
     if row.attributes == old.attributes {
         (device.terminal.tags, device.profile) = (None, ProfileChange::default());
+    }
+    if !outcome.registers() || row.attributes == old.attributes {
+        device.record = None;
     }
     if !outcome.registers() || (row.address == old.address && !is_stale) {
         device.address = None;

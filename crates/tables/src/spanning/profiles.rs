@@ -16,7 +16,7 @@ use super::terminals;
 use crate::{
     Applied, Refusal, app,
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{numbers, profile, registry, sign_ins},
+    terminal::{numbers, overlay, profile, registry, sign_ins},
 };
 
 /// Registers all terminals, or none.
@@ -74,7 +74,9 @@ fn inherited(
     earlier: Option<Attributes>,
 ) -> Result<Attributes, StoreError> {
     let Some(no) = numbers::find(txn, app, &terminal.id)? else { return Ok(earlier.unwrap_or_default()) };
-    let stored = txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| row.attributes);
+    let stored =
+        txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| overlay::own(txn, no, &row.attributes));
+    let stored = stored.transpose()?;
     sign_ins::inherited(txn, no, &earlier.or(stored).unwrap_or_default(), terminal.alias.as_deref())
 }
 

@@ -192,6 +192,8 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         keys::spans_of(app),
         keys::imports(app),
         keys::successors(app),
+        keys::record(app, ""),
+        keys::alias(app, ""),
     ]) {
         let some = txn.keys(&all, left)?;
         left -= some.len();

@@ -24,7 +24,7 @@ use crate::{
     audience,
     push::release,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
-    terminal::{numbers, owners, profile, registry, revocations::credential_date, sign_ins},
+    terminal::{numbers, overlay, owners, profile, registry, revocations::credential_date, sign_ins},
 };
 
 /// A caller whose clock is ahead makes the calls of others outdated for at most this long. Apply depends on this.
@@ -161,7 +161,8 @@ fn registered(
 ) -> Result<Option<(TerminalNo, Attributes)>, StoreError> {
     match numbers::find(txn, app, id)? {
         Some(no) if no.is_registered() && app::exists(txn, app)? => {
-            Ok(txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| (no, row.attributes)))
+            let row = txn.read::<TerminalRow>(&keys::terminal(no))?;
+            row.map(|row| Ok((no, overlay::own(txn, no, &row.attributes)?))).transpose()
         }
         _ => Ok(None),
     }

@@ -17,7 +17,7 @@ use crate::{
         keys::{self, Key},
         txn::Txn,
     },
-    terminal::{opt_out, wake_address},
+    terminal::{opt_out, records, wake_address},
     timers,
 };
 
@@ -84,6 +84,7 @@ fn work(
         (Some(Work::IndexByApp), _) => index_by_app::step(txn, cursor),
         (Some(Work::IndexTimers), _) => timers::index_step(txn, cursor),
         (Some(Work::IndexAddresses), _) => wake_address::index::step(txn, cursor),
+        (Some(Work::ApplyRecords(terminals)), _) => records::step(txn, terminals, cursor),
         (Some(&Work::HoldFallbacks(upto)), _) => held::step(txn, upto, cursor),
         (Some(&Work::RequeueDeadlines(app, push)), _) => held::requeue(txn, app, push),
         (Some(&Work::EndEdge(dead)), _) => lost_edge::divide(txn, dead, cursor),

@@ -96,6 +96,8 @@ stored! {
     cluster_proto::Will => "will",
     TerminalRow => "terminal",
     cluster_proto::rows::AliasRow => "alias",
+    cluster_proto::user::UserRecord => "record of a user",
+    cluster_proto::user::OverlayRow => "values that a record hides",
     cluster_proto::rows::FormerUser => "former user",
     cluster_proto::profile::Profile => "profile",
     cluster_proto::profile::ProfileDefaults => "profile defaults",

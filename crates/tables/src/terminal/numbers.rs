@@ -51,12 +51,11 @@ pub(crate) fn find(txn: &Txn<'_>, app: AppId, id: &TerminalId) -> Result<Option<
     txn.read(&keys::terminal_id(app, id))
 }
 
-/// Assigns the next permanent number to a terminal, and stores the terminal.
-pub(super) fn register(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, attributes: Attributes) -> TerminalNo {
+/// Returns the next permanent number.
+pub(super) fn take_registered(txn: &mut Txn<'_>) -> TerminalNo {
     txn.head.last_registered += 1;
     let no = TerminalNo(txn.head.last_registered);
     debug_assert!(no.is_registered(), "more than 2^31 terminals");
-    insert(txn, app, id, no, attributes);
     no
 }
 
@@ -159,7 +158,7 @@ pub(crate) fn give_back_waiting(txn: &mut Txn<'_>, upto: PushId, no: TerminalNo)
     give_back(txn, no)
 }
 
-fn insert(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attributes: Attributes) {
+pub(super) fn insert(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attributes: Attributes) {
     txn.put(keys::terminal_id(app, id), &no);
     put_row(txn, app, id, no, attributes);
 }

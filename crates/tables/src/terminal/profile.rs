@@ -11,6 +11,7 @@ use cluster_proto::{
     profile::{
         IRREGULAR_QUIET_HOURS_MAX, Profile, ProfileChange, ProfileDefaults, QuietHours, fallbacks, rank,
     },
+    user::OverlayRow,
 };
 use roaring::RoaringBitmap;
 
@@ -31,14 +32,22 @@ use crate::{
 const FEW: u64 = 32;
 
 impl Tables {
-    /// Returns a terminal's own profile, without its app's defaults.
+    /// Returns a terminal's profile, with its user's record and without its app's defaults.
     pub fn profile(&self, no: TerminalNo) -> Profile {
         self.ask(|view| of(view, no))
     }
 
-    /// Returns whether a change would alter a terminal's profile.
+    /// Returns a terminal's profile without its user's record.
+    pub fn own_profile(&self, no: TerminalNo) -> Profile {
+        self.ask(|view| {
+            let overlay = read::<OverlayRow>(view, &keys::overlay(no))?.unwrap_or_default();
+            Ok(of(view, no)?.changed(&overlay.hidden_profile))
+        })
+    }
+
+    /// Returns whether a change would alter a terminal's own profile.
     pub fn would_change_profile(&self, no: TerminalNo, change: &ProfileChange) -> bool {
-        let profile = self.profile(no);
+        let profile = self.own_profile(no);
         profile.changed(change) != profile
     }
 
@@ -227,7 +236,7 @@ pub(crate) fn check<'a>(
     Ok(if fits { Ok(()) } else { Err(Refusal::TooManyQuietHours) })
 }
 
-/// Changes the profile of a terminal that is registered in `app`, and returns whether it differs now.
+/// Changes the own profile of a terminal that is registered in `app`, and returns whether it differs now.
 pub(crate) fn change(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -238,32 +247,68 @@ pub(crate) fn change(
         return Ok(false);
     }
     let before = of(txn, no)?;
-    let after = before.changed(change);
+    let Some(mut overlay) = overlay_of(txn, no)? else {
+        return store(txn, app, no, &before, &before.changed(change));
+    };
+    let (mut shown, hidden_before) = (change.clone(), overlay.hidden_profile.clone());
+    let hidden = &mut overlay.hidden_profile;
+    divert(&mut shown.language, &mut hidden.language);
+    divert(&mut shown.time_zone, &mut hidden.time_zone);
+    divert(&mut shown.quiet_hours, &mut hidden.quiet_hours);
+    let hides_change = *hidden != hidden_before;
+    if hides_change {
+        txn.put(keys::overlay(no), &overlay);
+    }
+    Ok(store(txn, app, no, &before, &before.changed(&shown))? || hides_change)
+}
+
+/// Moves the change of a value that the user's record hides to the hidden value.
+fn divert<T>(change: &mut Option<T>, hidden: &mut Option<T>) {
+    if change.is_some() && hidden.is_some() {
+        *hidden = change.take();
+    }
+}
+
+pub(super) fn overlay_of(txn: &Txn<'_>, no: TerminalNo) -> Result<Option<OverlayRow>, StoreError> {
+    if txn.agreed.has_records { txn.read(&keys::overlay(no)) } else { Ok(None) }
+}
+
+/// Replaces a terminal's stored profile, and returns whether the new one differs.
+pub(super) fn store(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    before: &Profile,
+    after: &Profile,
+) -> Result<bool, StoreError> {
     if after == before {
         return Ok(false);
     }
     if after.quiet_hours.is_some_and(|hours| !hours.is_off()) {
         quiet_flag::set(txn, app);
     }
-    let (old, new) = (index_entries(&before), index_entries(&after));
+    let (old, new) = (index_entries(before), index_entries(after));
     for entry in old.iter().filter(|entry| !new.contains(entry)) {
         index(txn, app, no, entry, false)?;
     }
     for entry in new.iter().filter(|entry| !old.contains(entry)) {
         index(txn, app, no, entry, true)?;
     }
-    if after == Profile::default() {
+    if *after == Profile::default() {
         txn.delete(keys::profile(no));
     } else {
-        txn.put(keys::profile(no), &after);
+        txn.put(keys::profile(no), after);
     }
     Ok(true)
 }
 
 /// Removes the profile of a deleted terminal.
 pub(super) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
-    let removal = ProfileChange { language: Some(None), time_zone: Some(None), quiet_hours: Some(None) };
-    change(txn, app, no, &removal).map(drop)
+    if overlay_of(txn, no)?.is_some() {
+        txn.delete(keys::overlay(no));
+    }
+    let before = of(txn, no)?;
+    store(txn, app, no, &before, &Profile::default()).map(drop)
 }
 
 type IndexEntry = (ProfileField, Vec<u8>);

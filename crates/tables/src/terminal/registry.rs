@@ -10,7 +10,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{attributes, numbers, opt_out, seen, sign_ins, wake_address};
+use super::{attributes, numbers, opt_out, overlay, seen, sign_ins, wake_address};
 use crate::{
     Applied, Effect, Refusal, Tables,
     app::{self, quotas},
@@ -24,8 +24,8 @@ use crate::{
     },
 };
 
-/// The attributes of this many terminals must fit in one frame.
-const ATTRIBUTES_PER_EFFECT_MAX: usize = 256;
+/// The attributes of this many terminals, with the tags of their users, must fit in one frame.
+const ATTRIBUTES_PER_EFFECT_MAX: usize = 128;
 
 /// A terminal with a registered or temporary number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,8 +114,9 @@ pub(crate) fn check_quota(
 
 /// Gives a new terminal its number and its attributes. The caller must then call [`admit`].
 pub(crate) fn add(txn: &mut Txn<'_>, app: AppId, terminal: &NewTerminal) -> Result<TerminalNo, StoreError> {
-    let attributes = given(terminal, &Attributes::default());
-    let no = numbers::register(txn, app, &terminal.id, attributes.clone());
+    let no = numbers::take_registered(txn);
+    let attributes = overlay::apply(txn, app, no, given(terminal, &Attributes::default()))?;
+    numbers::insert(txn, app, &terminal.id, no, attributes.clone());
     attributes::follow(txn, app, no, &Attributes::default(), &attributes)?;
     opt_out::follow(txn, app, no, Some((&terminal.id, attributes.alias.as_ref())))?;
     sign_ins::note_device(txn, app, &attributes)?;
@@ -143,21 +144,25 @@ pub(crate) fn update(
     terminal: &NewTerminal,
 ) -> Result<TerminalNo, StoreError> {
     if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-        let inherited = sign_ins::inherited(txn, no, &row.attributes, terminal.alias.as_deref())?;
-        let attributes = given(terminal, &inherited);
-        if attributes != row.attributes {
+        let own = overlay::own(txn, no, &row.attributes)?;
+        let attributes = given(terminal, &sign_ins::inherited(txn, no, &own, terminal.alias.as_deref())?);
+        if attributes != own {
             relabel(txn, no, row, attributes)?;
         }
     }
     Ok(no)
 }
 
-fn relabel(
-    txn: &mut Txn<'_>,
-    no: TerminalNo,
-    row: TerminalRow,
-    attributes: Attributes,
-) -> Result<(), StoreError> {
+/// Must be called when the record of a terminal's user has changed.
+pub(super) fn apply_record(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
+    let own = overlay::own(txn, no, &row.attributes)?;
+    relabel(txn, no, row, own)
+}
+
+/// Gives a terminal new attributes of its own.
+fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, own: Attributes) -> Result<(), StoreError> {
+    let attributes = overlay::apply(txn, row.app, no, own)?;
     attributes::follow(txn, row.app, no, &row.attributes, &attributes)?;
     if attributes.alias != row.attributes.alias {
         sign_ins::alias_changed(txn, row.app, no, &row.attributes, &attributes)?;
@@ -203,8 +208,8 @@ pub(crate) fn clear_alias(
         if only.is_some() && row.attributes.alias.as_ref() != only {
             return Ok(Applied::Refused(Refusal::AliasChanged));
         }
-        let attributes =
-            Attributes { alias: None, ..sign_ins::inherited(txn, no, &row.attributes, Some(""))? };
+        let own = overlay::own(txn, no, &row.attributes)?;
+        let attributes = Attributes { alias: None, ..sign_ins::inherited(txn, no, &own, Some(""))? };
         relabel(txn, no, row, attributes)?;
     }
     // A retry that names the old alias must not remove the next user's address.
@@ -247,11 +252,12 @@ pub(crate) fn change_values(
     let (mut changed, mut full) = (0, 0);
     for no in registered_of(txn, app, terminals)? {
         let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { continue };
-        let inherited = sign_ins::inherited(txn, no, &row.attributes, change.alias.as_deref())?;
+        let own = overlay::own(txn, no, &row.attributes)?;
+        let inherited = sign_ins::inherited(txn, no, &own, change.alias.as_deref())?;
         let attributes = changed_by(change, values, &inherited);
-        if attributes.tags.len() > TAGS_MAX && attributes.tags.len() > row.attributes.tags.len() {
+        if attributes.tags.len() > TAGS_MAX && attributes.tags.len() > own.tags.len() {
             full += 1;
-        } else if attributes != row.attributes {
+        } else if attributes != own {
             relabel(txn, no, row, attributes)?;
             changed += 1;
         }

@@ -25,7 +25,7 @@ pub(crate) fn row(txn: &Txn<'_>, no: TerminalNo) -> Result<SignInRow, StoreError
     Ok(txn.read(&keys::sign_in(no))?.unwrap_or_default())
 }
 
-/// Returns the attributes that a change starts from: without the user's tags, if it gives another `alias`.
+/// Takes a terminal's own attributes, and leaves out the tags of a sign-in if a change gives another `alias`.
 pub(crate) fn inherited(
     txn: &Txn<'_>,
     no: TerminalNo,

@@ -97,6 +97,7 @@ pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
                 declined_categories: Vec::new(),
                 is_unreachable,
                 user_tag_keys: Vec::new(),
+                record: None,
             };
             return CommandBody::ImportDevices(Box::new(DeviceImport {
                 app,

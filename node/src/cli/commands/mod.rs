@@ -38,6 +38,7 @@ mod terminals;
 mod tokens;
 mod topics;
 mod trace;
+mod user;
 mod users;
 mod wakes;
 mod webhooks;
@@ -228,6 +229,13 @@ enum Command {
         #[command(subcommand)]
         command: AudienceCommand,
     },
+    /// Store tags, a language, a time zone and quiet hours on a user
+    User {
+        #[command(flatten)]
+        shared: ClientArgs,
+        #[command(subcommand)]
+        command: user::UserCommand,
+    },
     /// List the users, which are the aliases of terminals, with the number of their devices
     Users(users::UsersArgs),
     /// List the retained messages that match a topic filter
@@ -404,6 +412,7 @@ impl Command {
             | Self::Events { shared, .. }
             | Self::Audience { shared, .. }
             | Self::OptOut { shared, .. }
+            | Self::User { shared, .. }
             | Self::Doctor { shared, .. }
             | Self::Wake { shared, .. }
             | Self::App { shared, .. }
@@ -448,6 +457,7 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::OptOut { shared, command } => call(&shared, command, opt_outs::run),
         Command::Retained(args) => call(&args.shared.clone(), args, topics::retained),
         Command::Subscribers(args) => call(&args.shared.clone(), args, topics::subscribers),
+        Command::User { shared, command } => call(&shared, command, user::run),
         Command::Users(args) => call(&args.shared.clone(), args, users::list),
         Command::Bridge { shared, command } => call(&shared, command, bridges::run),
         Command::Import { args, shared } => call(&shared, args, import::run),

@@ -193,9 +193,10 @@ async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() 
     site.run(&format!("terminal export --out {second} --app copy")).await;
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).unwrap());
     assert!(first == second && first.contains(&token), "{first}{second}");
+    assert_eq!(site.run("user get ann --app copy").await["tags"], json!({ "plan": "gold" }));
     site.run("terminal sign-in phone --user bob --app copy").await;
     let phone = site.run("terminal get phone --app copy").await.to_string();
-    assert!(phone.contains("gold") && !phone.contains("wine"), "{phone}");
+    assert!(!phone.contains("gold") && !phone.contains("wine"), "{phone}");
 
     let back_end = BackEnd::new(&site.cluster).unwrap();
     for (after, len) in [("", 1), ("phone", 0)] {

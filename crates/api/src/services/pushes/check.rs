@@ -200,6 +200,11 @@ impl<'a> Checker<'a> {
         }
         unknown::apply_setting(&services.tables, app, unknown_ids, &mut accept.audience);
         if options.contains(&AcceptOption::LateAudience) {
+            request::check_late(&accept.audience)?;
+            // Below level 9, a newer push would have to replace one that has no audience yet.
+            if accept.options.collapse_key.is_some() && services.tables.level() < Level::V0_4 {
+                return Err(status::upgrade_unfinished(Level::V0_4, ""));
+            }
             // Apply will not refuse them any more, so it is done here.
             let is_repeated =
                 accept.idempotency.as_ref().is_some_and(|call| services.tables.knows_key(app, &call.key));

@@ -82,9 +82,8 @@ pub(crate) fn push(
         Some(text) => audience_request::read_expression(text)?,
         None => audience_request::read(request.audience.take())?,
     };
-    if request.late_audience && audience.mentions_online() {
-        let why = "late_audience cannot be combined with `online` or `offline`, which are evaluated when the push is accepted";
-        return Err(invalid(Reason::FieldsConflict, "late_audience", why));
+    if request.late_audience {
+        check_late(&audience)?;
     }
     category::check_kind(!request.category.is_empty(), audience.kind())?;
     check_topic("topic", &request.topic)?;
@@ -121,6 +120,16 @@ pub(crate) fn push(
     })
 }
 
+pub(super) fn check_late(audience: &Audience) -> Result<(), Status> {
+    let why = "late_audience, or `user` in a scheduled push, cannot be combined with `online` or `offline`, which are \
+               evaluated when the push is accepted";
+    if audience.mentions_online() {
+        Err(invalid(Reason::FieldsConflict, "late_audience", why))
+    } else {
+        Ok(())
+    }
+}
+
 /// Returns the options of the log command for a request.
 pub(crate) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptOption>, Status> {
     let mut options = Vec::new();
@@ -133,7 +142,11 @@ pub(crate) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptO
     if request.wait_for_device {
         options.push(AcceptOption::WaitForDevice);
     }
-    if (request.late_audience || request.wait_for_device) && request.release.is_some() {
+    if request.release.is_some()
+        && (request.late_audience
+            || request.wait_for_device
+            || audience_request::names_user(request.audience.as_ref()))
+    {
         options.push(AcceptOption::LateAudience);
     }
     if !request.labels.is_empty() {

@@ -23,6 +23,8 @@ use crate::{
     status,
 };
 
+const TAGS_DEVICES: &str = "this tags the user's present devices, which keep the tags for their next user: to tag the \
+                            user, run `carillon user set` (SetUser)";
 /// Terminals whose attributes one command changes.
 const UPDATED_AT_ONCE: usize = 1_000;
 /// Terminals that one command deletes or signs out. A deletion may stop earlier, and then says where.
@@ -57,7 +59,11 @@ impl Services {
             name,
             format_args!("{} of {}", attributes(&change, &values, &profile), Text(&audience)),
         );
-        let warnings = spelling::of_update(&self.tables, app, &audience, &change, &values);
+        let mut warnings = spelling::of_update(&self.tables, app, &audience, &change, &values);
+        let is_by_alias = audience.included().iter().any(|leaf| matches!(leaf, Audience::Aliases(_)));
+        if is_by_alias && !(change.set.is_empty() && values.add.is_empty()) {
+            warnings.push(TAGS_DEVICES.to_owned());
+        }
         let meant = self.resolve_audience(app, audience, String::new()).await?;
         let body = |terminals| {
             let change = AttributeChange::clone(&change);

@@ -8,6 +8,7 @@ pub(super) mod last_connection;
 mod list;
 mod log_out;
 pub(super) mod owner;
+pub(super) mod records;
 mod register;
 mod requested;
 mod sign_in;
@@ -118,6 +119,22 @@ impl Terminals for Services {
         let (terminals, has_more) = page::of(stream, limit, |message| message.terminals).await?;
         let next = terminals.last().filter(|_| has_more).map(|last| last.id.clone()).unwrap_or_default();
         Ok(Response::new(admin::TerminalsPage { terminals, next }))
+    }
+
+    async fn set_user(
+        &self,
+        request: Request<admin::SetUserRecordRequest>,
+    ) -> Result<Response<admin::UserRecord>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.set_user_record(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_user(
+        &self,
+        request: Request<admin::UserRecordRequest>,
+    ) -> Result<Response<admin::UserRecord>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.get_user_record(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_aliases(

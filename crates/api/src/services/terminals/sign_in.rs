@@ -174,7 +174,7 @@ fn command(change: SignInChange) -> CommandBody {
     CommandBody::Terminal(TerminalChange::SignIn(change))
 }
 
-fn read_user(user: String) -> Result<String, Status> {
+pub(super) fn read_user(user: String) -> Result<String, Status> {
     if user.is_empty() {
         return Err(validate::invalid(
             Reason::FieldMissing,

@@ -11,6 +11,7 @@ use cluster_proto::{
     command::NewTerminal,
     limits::CATEGORIES_MAX,
     rows::QueueId,
+    user::{RecordChange, UserRecord},
     wake::{Address, Device, DeviceImport},
 };
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
@@ -24,6 +25,7 @@ use crate::{
     reason::Reason,
     services::{
         Services, category, profile,
+        terminals::records,
         validate::{self, too_much, wrong},
     },
     status,
@@ -184,6 +186,7 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
         opted_out_categories,
         unreachable,
         mut user_tag_keys,
+        record,
     } = asked;
     let has_text = [&alias, &language, &time_zone, &quiet_hours].iter().any(|text| text.is_some());
     if unreachable && (has_text || address.is_some() || !tags.is_empty()) {
@@ -194,6 +197,7 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
     if let Some(alias) = alias.as_deref().filter(|alias| !alias.is_empty()) {
         check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, &format!("{field}.alias"), error))?;
     }
+    let record = record.map(|record| read_record(field, alias.as_deref(), record)).transpose()?;
     let mut tags = validate::pairs(format_args!("{field}.tags"), tags)?;
     tags.dedup();
     user_tag_keys.sort();
@@ -220,7 +224,22 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
         declined_categories: categories.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect(),
         is_unreachable: unreachable,
         user_tag_keys,
+        record,
     })
+}
+
+fn read_record(
+    field: &str,
+    alias: Option<&str>,
+    asked: admin::SetUserRecordRequest,
+) -> Result<(String, RecordChange), Status> {
+    match alias.filter(|alias| !alias.is_empty() && asked.app.is_empty() && asked.user.is_empty()) {
+        Some(alias) => Ok((alias.to_owned(), records::read_change(format_args!("{field}.record."), asked)?)),
+        None => {
+            let why = "name the user in the device's alias, and leave out app and user here";
+            Err(wrong(Reason::FieldsConflict, &format!("{field}.record"), why))
+        }
+    }
 }
 
 fn read_address(field: &str, asked: &admin::DeviceAddress) -> Result<Address, Status> {
@@ -236,8 +255,12 @@ fn describe(
     TerminalRecord { no, app, id, tags, alias, .. }: TerminalRecord,
 ) -> admin::Device {
     let mut lists = HashMap::<_, admin::TagValues>::new();
-    tags.into_iter().for_each(|(key, value)| lists.entry(key).or_default().values.push(value));
-    let profile = tables.profile(no);
+    let record = alias.as_ref().map(|alias| tables.user_record(app, alias));
+    tables
+        .own_tags(no, tags)
+        .into_iter()
+        .for_each(|(key, value)| lists.entry(key).or_default().values.push(value));
+    let profile = tables.own_profile(no);
     let mut user_tag_keys = tables.user_tag_keys(no);
     user_tag_keys.retain(|key| lists.contains_key(key));
     admin::Device {
@@ -251,6 +274,7 @@ fn describe(
         opted_out: !tables.opted_out(app, &TerminalSet::one(no)).is_empty(),
         opted_out_categories: tables.opted_out_categories(app, no).into_iter().collect(),
         unreachable: false,
+        record: record.filter(|record| *record != UserRecord::default()).map(records::as_change),
         user_tag_keys,
     }
 }

@@ -36,6 +36,7 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
         QueueId::Pushes(app) => (app.0, 4),
         QueueId::OwedRows(app) => (app.0, 5),
         QueueId::LostSessions(app) => (app.0, 6),
+        QueueId::Users(app) => (app.0, 7),
     };
     key.u32(app).u8(kind)
 }

@@ -267,6 +267,7 @@ mod tag {
     pub(super) const WAKE_OVERRIDES: u8 = 0xdf;
     pub(super) const CLICKS: u8 = 0xe0;
     pub(super) const SUCCESSOR: u8 = 0xe1;
+    pub(super) const USER_RECORD: u8 = 0xe2;
     pub(super) const LOGGED_OUT_AT: u8 = 0xb9;
     pub(super) const RECALLED: u8 = 0xbe;
     pub(super) const RECALL: u8 = 0xbf;

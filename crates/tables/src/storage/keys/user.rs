@@ -80,3 +80,18 @@ pub(crate) fn former_devices(app: AppId, user: u32) -> Key {
 pub(crate) fn late_reports(push: PushId, what: AppReceipt) -> Key {
     Builder::new(tag::USER_INDEX).u8(LATE_REPORTS).u64(push.0).u8(what.code()).done()
 }
+
+/// Exists once any user has had a record.
+pub(crate) fn has_records() -> Key {
+    Builder::new(tag::USER_RECORD).done()
+}
+
+/// (app, alias) → the user's record. An empty `alias` gives the prefix.
+pub(crate) fn record(app: AppId, alias: &str) -> Key {
+    Builder(has_records()).u8(0).u32(app.0).tail(alias)
+}
+
+/// terminal → which of its values come from its user's record.
+pub(crate) fn overlay(no: TerminalNo) -> Key {
+    Builder(has_records()).u8(1).u32(no.0).done()
+}

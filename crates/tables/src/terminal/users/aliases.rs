@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// The most rows that one page reads. Users who have left all their devices still have a row for a while.
+/// The most rows that one page reads. A user without devices may have a row too.
 const EXAMINED_MAX: usize = 100_000;
 
 /// One page of an app's users.
@@ -73,17 +73,22 @@ impl Tables {
     }
 }
 
-/// Counts one more device of an alias, and returns the user's number.
-pub(super) fn add_device(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
+/// Counts more devices of an alias, and returns the user's number.
+pub(in crate::terminal) fn add(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &str,
+    devices: u32,
+) -> Result<u32, StoreError> {
     let key = keys::alias(app, alias);
     let row = match txn.read::<AliasRow>(&key)? {
-        Some(row) => AliasRow { devices: row.devices + 1, ..row },
+        Some(row) => AliasRow { devices: row.devices + devices, ..row },
         None => {
             let last = txn.read::<u32>(&keys::last_user_no(app))?.unwrap_or(NO_USER);
             // Wrapping around would give one user the pushes of another.
             let Some(user) = last.checked_add(1) else { return Ok(NO_USER) };
             txn.put(keys::last_user_no(app), &user);
-            AliasRow { user, devices: 1, departures: 0 }
+            AliasRow { user, devices, departures: 0 }
         }
     };
     txn.put(key, &row);
@@ -91,7 +96,7 @@ pub(super) fn add_device(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u
 }
 
 /// Changes the counts of an alias, and removes it once nothing refers to its number.
-pub(super) fn update(
+pub(in crate::terminal) fn update(
     txn: &mut Txn<'_>,
     app: AppId,
     alias: &str,
@@ -100,7 +105,9 @@ pub(super) fn update(
     let key = keys::alias(app, alias);
     let Some(mut row) = txn.read::<AliasRow>(&key)? else { return Ok(()) };
     change(&mut row);
-    if row.devices == 0 && row.departures == 0 {
+    let has_record =
+        || Ok::<_, StoreError>(txn.agreed.has_records && txn.get(&keys::record(app, alias))?.is_some());
+    if row.devices == 0 && row.departures == 0 && !has_record()? {
         txn.delete(key);
     } else {
         txn.put(key, &row);

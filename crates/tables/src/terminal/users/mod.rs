@@ -64,7 +64,7 @@ pub(super) fn follow(
         }
         aliases::update(txn, app, alias, |row| row.devices = row.devices.saturating_sub(1))?;
     }
-    let user = after.map(|alias| aliases::add_device(txn, app, alias)).transpose()?;
+    let user = after.map(|alias| aliases::add(txn, app, alias, 1)).transpose()?;
     column::set(txn, app, no, user.unwrap_or(column::NO_USER))
 }
 
@@ -72,7 +72,7 @@ pub(super) fn follow(
 fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, alias: &str) -> Result<u32, StoreError> {
     let mut user = column::get(txn, app, no)?;
     if user == column::NO_USER {
-        user = aliases::add_device(txn, app, alias)?;
+        user = aliases::add(txn, app, alias, 1)?;
         column::set(txn, app, no, user)?;
     }
     Ok(user)

@@ -34,13 +34,14 @@ pub(super) const QOS_DEFAULT: u32 = 1;
 #[derive(Debug, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct PushOptions {
-    /// The audience, such as all, terminal:ID, alias:NAME or tag:KEY=VALUE
+    /// The audience, such as all, terminal:ID, user:NAME or tag:KEY=VALUE
     ///
     /// The terms are `terminal:ID[,ID...]`, `alias:NAME[,NAME...]`, `tag:KEY=VALUE`, `tag:KEY<2.3` (also `<=`, `>=`, `>`),
     /// `topic` (the subscribers of --topic), `all`, `online`, `offline`, `delivered:PUSH`, `pending:PUSH`, `displayed:PUSH`,
     /// `opened:PUSH`, `sample:A-B%`, `seen:DAYSd` and `saved:NAME`. A label KEY=VALUE may stand in place of PUSH.
     /// So it may in `woken:PUSH`, but not in `unwakeable:PUSH` and `handed-over:PUSH`. There are also `tag:KEY=A,B`, `has:KEY`,
-    /// `language:TAG`, `zone:ZONE`, `address:KIND` and `users(AUDIENCE)`.
+    /// `language:TAG`, `zone:ZONE`, `address:KIND` and `users(AUDIENCE)`. `user:NAME[,NAME...]` is like `alias:`, but a
+    /// scheduled push selects the devices when it is due.
     ///
     /// Combine terms with `not`, `and`, `or` and parentheses.
     #[arg(long, value_name = "AUDIENCE", value_parser = parse_audience, required_unless_present = "batch")]
@@ -520,7 +521,8 @@ fn parse_audience(text: &str) -> Result<admin::Audience, audience::ParseError> {
     let parsed = audience::parse(text)?;
     let standard = audience::Text(&parsed).to_string();
     let has_value_list = text.matches(',').count() != standard.matches(',').count();
-    let text = if has_value_list || parsed.since() > Level::V0_2 { text.to_owned() } else { standard };
+    let is_newer = parsed.since() > Level::V0_2 || audience::names_user(text);
+    let text = if has_value_list || is_newer { text.to_owned() } else { standard };
     Ok(admin::Audience { of: Some(admin::audience::Of::Expression(text)) })
 }
 

@@ -17,12 +17,12 @@ use cluster_proto::Audience;
 use fabric_core::audience;
 use serde_json::json;
 
+pub(super) use self::profile::ProfileArgs;
 use self::{
     address::AddressArgs,
     connections::unregistered,
     credentials::{CredentialOptions, credential, credentials, read_ids, without_spaces},
     inspect::{get, list, subscriptions},
-    profile::ProfileArgs,
     registration::FileOptions,
 };
 use super::audiences::to_audience;

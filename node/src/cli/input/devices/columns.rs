@@ -82,12 +82,18 @@ const ONE_SIGNAL: [(Role, &str); 12] = [
     (Role::Tags, "tags"),
 ];
 
+/// The tags that describe a device, besides those that begin with `device`.
+const DEVICE_TAGS: &str = "os osversion platform model manufacturer brand browser useragent app appversion build version \
+                           sdk sdkversion name status createdat updatedat lastseen lastactive topics";
+
 pub(super) struct Columns {
     pub(super) reader: Reader,
     /// Each name as the header has it.
     pub(super) all: Vec<(Role, String)>,
     /// The header's cells, with the empty ones at its end.
     pub(super) width: usize,
+    /// [`Options::device_tags`] in their [plain] form.
+    device_tags: Vec<String>,
     pub(super) sdk: Sdk,
     pub(super) is_one_signal: bool,
 }
@@ -133,12 +139,21 @@ impl Columns {
                 reader,
                 all: names.into_iter().enumerate().map(with_role).collect(),
                 width,
+                device_tags: options.device_tags.iter().map(|key| plain(key)).collect(),
                 sdk,
                 is_one_signal,
             };
             return columns.check().map(|()| Some(columns));
         }
         Ok(None)
+    }
+
+    /// Returns whether a tag stays on the device even if that has a user.
+    pub(super) fn is_of_device(&self, key: &str) -> bool {
+        let key = plain(key);
+        key.starts_with("device")
+            || (!self.is_one_signal && DEVICE_TAGS.split(' ').any(|known| known == key))
+            || self.device_tags.iter().any(|named| *named == key || named == "all")
     }
 
     fn check(&self) -> Result<(), String> {
@@ -204,11 +219,27 @@ impl Columns {
                 "No column says who has opted out, so all devices get pushes.".to_owned()
             })),
             list(|role, _| role == Role::Tag, "become tags"),
+            self.note_on_users(),
             list(|role, _| role == Role::Ignored, "are not imported"),
             (!missing.is_empty())
                 .then(|| format!("The export lacks {}: name them in its extra_fields.", missing.join(", "))),
         ];
         notes.into_iter().flatten().collect()
+    }
+
+    fn note_on_users(&self) -> Option<String> {
+        self.find(Role::User).filter(|_| !self.is_of_device(""))?;
+        let of_user = self
+            .all
+            .iter()
+            .filter(|(role, name)| *role == Role::Tags || (*role == Role::Tag && !self.is_of_device(name)));
+        let names: Vec<_> = of_user.map(|(_, name)| name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "If a row has a user, these are stored on the user, unless --device-tags names them: {}.",
+                names.join(", ")
+            )
+        })
     }
 }
 

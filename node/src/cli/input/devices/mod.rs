@@ -65,6 +65,8 @@ pub(in crate::cli) struct Options {
     pub sdk: Option<Sdk>,
     /// The names of columns that are not read.
     pub ignored: Vec<String>,
+    /// The keys of further tags that stay on the device, or `all`.
+    pub device_tags: Vec<String>,
 }
 
 /// What a row of the file holds.

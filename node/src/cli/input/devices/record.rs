@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster_grpc::admin::{Device, DeviceAddress};
+use cluster_grpc::admin::{Device, DeviceAddress, SetUserRecordRequest};
 use cluster_proto::{TerminalId, audience::check_alias};
+use fabric_core::profile::parse_change;
 use serde::{Deserialize, Serialize};
 
 use super::{Sdk, row};
@@ -24,11 +25,27 @@ pub(in crate::cli) struct DeviceRecord {
     time_zone: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     quiet_hours: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<UserValues>,
     /// Always written, because it tells this format from others.
     address: Option<AddressRecord>,
     opted_out: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     opted_out_categories: Vec<String>,
+}
+
+/// What is stored on the device's user.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct UserValues {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tags: BTreeMap<String, Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    language: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quiet_hours: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,6 +87,7 @@ impl DeviceRecord {
             language,
             time_zone,
             quiet_hours,
+            user,
             address,
             opted_out,
             opted_out_categories,
@@ -80,7 +98,7 @@ impl DeviceRecord {
             .filter(|alias| !alias.is_empty())
             .map_or(Ok(()), check_alias)
             .map_err(|error| format!("alias: {error}"))?;
-        fabric_core::profile::parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
+        parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
             .map_err(|invalid| format!("{}: {invalid}", invalid.field()))?;
         opted_out_categories.iter().try_for_each(|name| row::check_category(name))?;
         if !user_tag_keys.iter().all(|key| tags.get(key).is_some_and(|values| !values.is_empty())) {
@@ -92,6 +110,10 @@ impl DeviceRecord {
             Ok::<_, String>(DeviceAddress { kind, token, p256dh, auth, native: Sdk::to_proto(native) })
         });
         let address = address.transpose()?;
+        if user.is_some() && alias.as_deref().is_none_or(str::is_empty) {
+            return Err("user: give the device an alias, or leave this out".to_owned());
+        }
+        let record = user.map(UserValues::checked).transpose().map_err(|why| format!("user: {why}"))?;
         let mut device = Device {
             id,
             alias,
@@ -102,12 +124,38 @@ impl DeviceRecord {
             address,
             opted_out,
             opted_out_categories,
+            record,
             ..Device::default()
         };
         for (key, values) in &tags {
             values.iter().try_for_each(|value| row::add_tag(&mut device, key, value))?;
         }
         Ok(device)
+    }
+}
+
+impl UserValues {
+    fn checked(self) -> Result<SetUserRecordRequest, String> {
+        let Self { tags, language, time_zone, quiet_hours } = self;
+        let profile = parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
+            .map_err(|invalid| format!("{}: {invalid}", invalid.field()))?;
+        if profile.quiet_hours.flatten().is_some_and(|hours| !hours.is_on_quarter_hours()) {
+            return Err("quiet_hours: use quarter hours, such as 22:15-07:00".to_owned());
+        }
+        let mut checked = Device::default();
+        for (key, values) in &tags {
+            values.iter().try_for_each(|value| row::add_tag(&mut checked, key, value))?;
+        }
+        let tag_lists = checked.tags;
+        Ok(SetUserRecordRequest { tag_lists, language, time_zone, quiet_hours, ..Default::default() })
+    }
+}
+
+impl From<SetUserRecordRequest> for UserValues {
+    fn from(record: SetUserRecordRequest) -> Self {
+        let single = record.tags.into_iter().map(|(key, value)| (key, vec![value]));
+        let tags = single.chain(record.tag_lists.into_iter().map(|(key, list)| (key, list.values))).collect();
+        Self { tags, language: record.language, time_zone: record.time_zone, quiet_hours: record.quiet_hours }
     }
 }
 
@@ -125,6 +173,7 @@ impl From<Device> for DeviceRecord {
             opted_out,
             opted_out_categories,
             unreachable: _,
+            record,
         } = device;
         let address = address.map(|DeviceAddress { kind, token, p256dh, auth, native }| AddressRecord {
             kind,
@@ -142,6 +191,7 @@ impl From<Device> for DeviceRecord {
             language,
             time_zone,
             quiet_hours,
+            user: record.map(Into::into),
             address,
             opted_out,
             opted_out_categories,

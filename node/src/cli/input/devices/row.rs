@@ -1,6 +1,8 @@
 //! Turns the cells of a table's row into a device.
 
-use cluster_grpc::admin::{Device, DeviceAddress};
+use std::collections::HashMap;
+
+use cluster_grpc::admin::{Device, DeviceAddress, SetUserRecordRequest};
 use cluster_proto::{
     TerminalId,
     audience::{check_alias, check_tag_key, check_tag_value},
@@ -138,6 +140,12 @@ impl<'a> Cells<'a> {
             if let Err(why) = add_value(&mut device, *role, name, &self.cells[at]) {
                 faults.push(self.fault(at, why));
             }
+        }
+        if device.alias.as_ref().is_some_and(|alias| !alias.is_empty()) {
+            let tag_lists: HashMap<_, _> =
+                device.tags.extract_if(|key, _| !self.columns.is_of_device(key)).collect();
+            device.record =
+                (!tag_lists.is_empty()).then(|| SetUserRecordRequest { tag_lists, ..Default::default() });
         }
         Ok(Content::Device(Box::new(device)))
     }

@@ -48,7 +48,7 @@ fn an_export_of_one_signal_gives_users_tags_profiles_addresses_and_opt_outs() {
     ))
     .unwrap();
     let first = json!({
-        "id": "p1", "alias": "u-1", "tags": { "club": ["gold"], "level": ["4"] }, "language": "fr",
+        "id": "p1", "alias": "u-1", "user": { "tags": { "club": ["gold"], "level": ["4"] } }, "language": "fr",
         "time_zone": "Europe/Paris", "address": { "kind": "apns", "token": apns, "native": "onesignal" }, "opted_out": false,
     });
     assert_eq!(rows[0], first);
@@ -102,6 +102,15 @@ fn a_row_is_no_wider_than_its_header_even_if_its_last_cell_is_empty() {
     let shifted = row("apns,name,status,note", "Doe,Jo,unsubscribed,");
     assert!(shifted.as_str().unwrap().contains("the row has 5 cells"), "{shifted}");
     assert_eq!(row("apns,status,,", "unsubscribed,,")["opted_out"], true);
+}
+
+#[test]
+fn a_tag_belongs_to_the_rows_user_unless_it_describes_the_device() {
+    let rows =
+        read(&format!("apns,user,plan,OS,device_name\n{0},ann,gold,ios,A\n{0},,gold,,", apns())).unwrap();
+    assert_eq!(rows[0]["user"], json!({ "tags": { "plan": ["gold"] } }));
+    assert_eq!(rows[0]["tags"], json!({ "OS": ["ios"], "device_name": ["A"] }));
+    assert_eq!([&rows[1]["user"], &rows[1]["tags"]], [&Value::Null, &json!({ "plan": ["gold"] })]);
 }
 
 #[test]

@@ -44,6 +44,9 @@ pub(super) struct DeviceArgs {
     /// Do not read these columns, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
+    /// Store the tags with these keys on the device and not on its user, separated by commas; or all
+    #[arg(long, value_name = "KEYS", value_delimiter = ',')]
+    device_tags: Vec<String>,
     /// The names of `--ignore-column`, which is also for files of users.
     #[arg(skip)]
     pub(super) also_ignored: Vec<String>,
@@ -67,7 +70,11 @@ struct Report {
 
 impl DeviceArgs {
     pub(super) fn is_given(&self) -> bool {
-        self.sdk.is_some() || !self.ignore_columns.is_empty() || self.skip_faults || self.restore_deleted
+        self.sdk.is_some()
+            || !self.ignore_columns.is_empty()
+            || !self.device_tags.is_empty()
+            || self.skip_faults
+            || self.restore_deleted
     }
 
     /// Returns `None` if the file holds something else. A pipe is not opened, because that would consume its start.
@@ -75,8 +82,11 @@ impl DeviceArgs {
         if !path.is_file() {
             return Ok(None);
         }
-        let options =
-            Options { sdk: self.sdk, ignored: [&self.ignore_columns[..], &self.also_ignored].concat() };
+        let options = Options {
+            sdk: self.sdk,
+            ignored: [&self.ignore_columns[..], &self.also_ignored].concat(),
+            device_tags: self.device_tags.clone(),
+        };
         Devices::open(File::open(path).map_err(|error| named(path, &error))?, &options)
             .map_err(|why| refused(path, &why))
     }

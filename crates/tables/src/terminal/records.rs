@@ -1,0 +1,97 @@
+//! Stores the records of users, and passes their changes on to the users' devices.
+
+use cluster_proto::{
+    AppId, TerminalNo, TerminalSet,
+    limits::TAGS_MAX,
+    rows::{QueueId, Work},
+    user::{RecordChange, UserRecord},
+};
+use roaring::MultiOps as _;
+
+use super::{attributes::aliased, registry, users::aliases};
+use crate::{
+    Applied, Refusal, Tables, app,
+    deferred::{self, Rest},
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+
+/// The rows read for each device. Apply depends on this.
+const ROWS_PER_DEVICE: usize = 4;
+/// So many devices of a user are updated at once, even if the entry's budget is spent. Apply depends on this.
+const FEW_DEVICES: u64 = 8;
+
+impl Tables {
+    /// Returns a user's record, which is empty for an unknown user.
+    pub fn user_record(&self, app: AppId, alias: &str) -> UserRecord {
+        self.ask(|view| of(view, app, alias))
+    }
+}
+
+pub(crate) fn of(tables: &impl Read, app: AppId, alias: &str) -> Result<UserRecord, StoreError> {
+    Ok(read(tables, &keys::record(app, alias))?.unwrap_or_default())
+}
+
+/// Returns a user's record after a change, or the refusal of that change.
+pub(crate) fn check(record: &UserRecord, alias: &str, change: &RecordChange) -> Result<UserRecord, Refusal> {
+    let after = record.changed(change);
+    if after.tags.len() > TAGS_MAX { Err(Refusal::TooManyUserTags(alias.to_owned())) } else { Ok(after) }
+}
+
+pub(crate) fn set(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &str,
+    change: &RecordChange,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    match check(&of(txn, app, alias)?, alias, change) {
+        Ok(record) => store(txn, app, alias, &record).map(|()| Applied::Done),
+        Err(refusal) => Ok(Applied::Refused(refusal)),
+    }
+}
+
+/// Replaces a user's record.
+pub(crate) fn store(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &str,
+    record: &UserRecord,
+) -> Result<(), StoreError> {
+    if of(txn, app, alias)? == *record {
+        return Ok(());
+    }
+    if !std::mem::replace(&mut txn.agreed.has_records, true) {
+        txn.put(keys::has_records(), &());
+    }
+    if *record == UserRecord::default() {
+        txn.delete(keys::record(app, alias));
+        aliases::update(txn, app, alias, |_| ())?;
+    } else {
+        txn.put(keys::record(app, alias), record);
+        aliases::add(txn, app, alias, 0)?;
+    }
+    let devices = TerminalSet::from(aliased(txn, app, &[alias.to_owned()])?.into_values().union());
+    if devices.len() <= FEW_DEVICES {
+        return devices.iter().try_for_each(|no| registry::apply_record(txn, no));
+    }
+    deferred::append(txn, QueueId::Users(app), Work::ApplyRecords(devices))
+}
+
+/// Continues [`Work::ApplyRecords`].
+pub(crate) fn step(txn: &mut Txn<'_>, terminals: &TerminalSet, cursor: &Key) -> Result<Rest, StoreError> {
+    for no in terminals.bitmap().range(keys::no_of(cursor).map_or(0, |no| no.0)..).map(TerminalNo) {
+        if txn.budget.is_spent() {
+            return Ok(Some(keys::terminal(no)));
+        }
+        txn.budget.charge(ROWS_PER_DEVICE);
+        txn.charged(|txn| registry::apply_record(txn, no))?;
+    }
+    Ok(None)
+}
