@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".carillon.v1.Notification.data")
         .btree_map(".carillon.v1.PushRequest.texts")
         .btree_map(".carillon.v1.PushContent.texts")
+        .btree_map(".carillon.v1.Variant.texts")
         // Boxed, so that pushes without them stay cheap to move.
         .boxed(".carillon.v1.PushRequest.notification")
         .boxed(".carillon.v1.PushRequest.wake")

@@ -76,6 +76,7 @@ pub mod raft_rpc;
 pub mod receipts;
 pub mod restoration;
 pub mod rows;
+pub mod sending;
 pub mod set;
 pub mod settings;
 pub mod sign_in;
@@ -84,6 +85,7 @@ pub mod status;
 pub mod time;
 pub mod trace;
 pub mod user;
+pub mod variant;
 pub mod wake;
 
 pub use access::join;

@@ -59,11 +59,15 @@ pub enum DropReason {
     LeftAudience,
     /// Another device of the same user was [enough](crate::enough).
     OtherDevice,
+    /// The terminal's user had reached a [cap](crate::sending::Cap) of the push's category.
+    Capped,
+    /// The terminal's user is in the [variant](crate::variant) that gets nothing.
+    HeldOut,
 }
 
 impl DropReason {
     /// All reasons, in stored order.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::SessionGone,
         Self::Offline,
         Self::Refused,
@@ -74,6 +78,8 @@ impl DropReason {
         Self::OptedOut,
         Self::LeftAudience,
         Self::OtherDevice,
+        Self::Capped,
+        Self::HeldOut,
     ];
 
     /// Returns the name used in the CLI, metrics and docs.
@@ -89,13 +95,15 @@ impl DropReason {
             Self::OptedOut => "opted-out",
             Self::LeftAudience => "left-audience",
             Self::OtherDevice => "other-device",
+            Self::Capped => "capped",
+            Self::HeldOut => "held-out",
         }
     }
 }
 
 impl State {
     /// All states in stored order, with `Dropped` once per reason.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Pending,
         Self::Delivered,
         Self::Sent,
@@ -112,6 +120,8 @@ impl State {
         Self::Dropped(DropReason::OptedOut),
         Self::Dropped(DropReason::LeftAudience),
         Self::Dropped(DropReason::OtherDevice),
+        Self::Dropped(DropReason::Capped),
+        Self::Dropped(DropReason::HeldOut),
     ];
 
     /// Returns the byte that represents this state in the tables. A code never changes its meaning.
@@ -133,6 +143,8 @@ impl State {
             Self::Dropped(DropReason::OptedOut) => 23,
             Self::Dropped(DropReason::LeftAudience) => 24,
             Self::Dropped(DropReason::OtherDevice) => 25,
+            Self::Dropped(DropReason::Capped) => 26,
+            Self::Dropped(DropReason::HeldOut) => 27,
         }
     }
 

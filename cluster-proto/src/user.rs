@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AppId,
     profile::{Profile, ProfileChange},
+    sending::RulesChange,
 };
 
 /// Changes what an app stores about its users.
@@ -12,6 +13,15 @@ use crate::{
 pub enum UserChange {
     /// Changes the record of the user with this alias.
     SetRecord(AppId, String, RecordChange),
+    /// Changes an app's rules.
+    SetRules(AppId, RulesChange),
+    /// Frees the places under an app's caps whose periods have passed.
+    ExpireCaps {
+        /// The app.
+        app: AppId,
+        /// Limits the work done in one log entry.
+        limit: u32,
+    },
 }
 
 /// The values that all devices of a user show instead of their own. An empty record is not stored.

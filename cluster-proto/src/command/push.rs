@@ -73,6 +73,8 @@ pub enum AcceptOption {
     Resolved(Box<ResolvedAudience>),
     /// Changes the requests of a push that wakes.
     WakeOverrides(crate::wake::Overrides),
+    /// Splits the users among variants. Only for [`crate::PushKind::Identity`].
+    Variants(Vec<crate::variant::Variant>),
 }
 
 /// An audience that the leader has resolved on a snapshot of its tables, because that takes too long for apply.
@@ -124,9 +126,21 @@ impl AcceptOption {
         })
     }
 
+    /// Returns the texts of all translations and variants among these options.
+    pub fn texts(options: &[Self]) -> impl Iterator<Item = &super::Translation> {
+        options.iter().flat_map(|option| {
+            let (own, variants): (&[_], &[_]) = match option {
+                Self::Texts(texts) => (texts, &[]),
+                Self::Variants(variants) => (&[], variants),
+                _ => (&[], &[]),
+            };
+            own.iter().chain(variants.iter().flat_map(|variant| &variant.texts))
+        })
+    }
+
     pub(super) fn since(&self) -> Level {
         match self {
-            Self::Resolved(_) | Self::WakeOverrides(_) => Level::V0_4,
+            Self::Resolved(_) | Self::WakeOverrides(_) | Self::Variants(_) => Level::V0_4,
             Self::Fallback(options) if matches!(options.unless, super::fallback::Unless::Other(_)) => {
                 Level::V0_4
             }

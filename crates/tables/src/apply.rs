@@ -25,7 +25,7 @@ use super::{
     cluster::{self, access, audit, drains, edges, refusals, restoration, revisions, signing},
     events::{choices, connections, stream},
     fallback, login,
-    push::{collapse, release, sets::written, withdraw},
+    push::{caps, collapse, release, sets::written, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
@@ -318,6 +318,8 @@ fn audience_change(txn: &mut Txn<'_>, change: AudienceChange) -> Result<Applied,
 fn user_change(txn: &mut Txn<'_>, change: UserChange) -> Result<Applied, StoreError> {
     match change {
         UserChange::SetRecord(app, alias, change) => records::set(txn, app, &alias, &change),
+        UserChange::SetRules(app, change) => app::rules::set(txn, app, change),
+        UserChange::ExpireCaps { app, limit } => caps::expire(txn, app, limit),
     }
 }
 

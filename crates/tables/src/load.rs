@@ -78,6 +78,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             has_fallbacks: false,
             has_enough: false,
             has_records: false,
+            has_rules: false,
             has_quiet_hours: false,
             written_upto: PushId::default(),
             must_restart_deadlines: false,
@@ -112,6 +113,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.has_wakes = read::<()>(&view, &keys::has_wakes())?.is_some();
     view.agreed.has_quiet_hours = read::<()>(&view, &keys::has_quiet_hours())?.is_some();
     view.agreed.has_records = read::<()>(&view, &keys::has_records())?.is_some();
+    view.agreed.has_rules = read::<()>(&view, &keys::has_rules())?.is_some();
     view.agreed.has_enough = read::<()>(&view, &keys::has_enough())?.is_some();
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
     view.agreed.written_upto = PushId(read(&view, &keys::written_upto())?.unwrap_or(0));

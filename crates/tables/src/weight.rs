@@ -165,6 +165,8 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::ImportDevices(import) => SMALL + import.devices.iter().map(weight_of_device).sum::<u64>(),
         Body::User(change) => match &**change {
             UserChange::SetRecord(_, _, change) => of_record(change),
+            UserChange::SetRules(..) => SESSION,
+            UserChange::ExpireCaps { limit, .. } => u64::from(*limit) * SESSION,
         },
         Body::Login(change) => of_login(change),
         Body::Wake(change) => of_wake(change),

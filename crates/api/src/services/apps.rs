@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{
     Services,
     access::issue::outlives,
-    audit, logins, profile,
+    audit, logins, profile, sending,
     validate::{self, invalid},
 };
 use crate::{reason::Reason, status};
@@ -44,6 +44,7 @@ impl Apps for Services {
             when_full,
             default_wake,
             rules,
+            sending,
         } = request.into_inner();
         validate::new_app(&name)?;
         let rules = logins::read_rules("rules", &rules)?;
@@ -53,6 +54,8 @@ impl Apps for Services {
         let drops = self.read_denied_publish(denied_publish)?;
         let waits = self.read_when_full(when_full)?;
         let wakes = self.read_default_wake(default_wake)?;
+        let sending = self.read_sending(sending.as_ref())?;
+        self.check_sending(self.tables.app_by_name(&name), &sending)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
         let mut what = changes_in_words(quotas, unknown_ids, drops);
         let quotas = Quotas::default().changed(&change(quotas));
@@ -72,6 +75,7 @@ impl Apps for Services {
                 self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
                 self.set_when_full(&caller, (app, &name), waits).await.map_err(status::done_but)?;
                 self.set_default_wake(&caller, (app, &name), wakes).await.map_err(status::done_but)?;
+                self.set_sending(&caller, (app, &name), sending).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
             }
             other => Err(status::unexpected(&other)),
@@ -104,6 +108,7 @@ impl Apps for Services {
             denied_publish,
             when_full,
             default_wake,
+            sending,
         } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         caller.in_app(&name)?;
@@ -123,7 +128,9 @@ impl Apps for Services {
         let logs_out = self.read_alias_change(alias_change)?;
         let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
+        let sending = self.read_sending(sending.as_ref())?;
         let _changing = self.app_change.lock().await;
+        self.check_sending(Some(app), &sending)?;
         self.commit_as(caller.act("app.update", &name, changes_in_words(quotas, unknown_ids, drops)), body)
             .await?;
         self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
@@ -133,6 +140,7 @@ impl Apps for Services {
         self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
         self.set_when_full(&caller, (app, &name), waits).await.map_err(status::done_but)?;
         self.set_default_wake(&caller, (app, &name), wakes).await.map_err(status::done_but)?;
+        self.set_sending(&caller, (app, &name), sending).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
 
@@ -303,6 +311,7 @@ impl Services {
             alias_change: self.alias_change(app).into(),
             when_full: self.when_full(app).into(),
             default_wake: self.default_wake(app).into(),
+            sending: Some(sending::describe(&self.tables.sending_rules(app).unwrap_or_default())),
             unknown_ids,
             denied_publish,
         })

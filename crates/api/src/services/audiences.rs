@@ -159,7 +159,13 @@ impl Services {
             names.iter().filter_map(|name| if let OptOut::Terminal(id) = name { Some(id) } else { None });
         self.refuse_bridges(app, ids.filter(|_| is_out))?;
         let what = names.iter().map(written).collect::<Vec<_>>().join(", ");
-        let (what, change) = match category::read(&asked.category)? {
+        let category = category::read(&asked.category)?;
+        if let Some((category, rules)) =
+            category.as_ref().filter(|_| is_out).zip(self.tables.sending_rules(app))
+        {
+            super::sending::check_declared(&rules, "category", category)?;
+        }
+        let (what, change) = match category {
             None => (what, AudienceChange::SetOptOuts { app, names, is_out }),
             Some(category) => (
                 format!("category {category}: {what}"),

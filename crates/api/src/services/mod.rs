@@ -29,6 +29,7 @@ mod profile;
 pub(crate) mod pushes;
 pub(crate) mod review;
 pub(crate) mod secret_marks;
+mod sending;
 pub(crate) mod setting_rules;
 mod spelling;
 mod terminals;

@@ -6,6 +6,7 @@ use cluster_proto::{
     command::{AudienceChange, EventChange},
     fallback::FallbackChange,
     rows::Sender,
+    user::UserChange,
 };
 use fabric_core::quiet::local_minute;
 use raft_store::CommandBody;
@@ -177,6 +178,11 @@ pub(super) fn purge_events(cx: &Context, limit: u32) -> Option<CommandBody> {
 
 pub(super) fn end_lost_connections(cx: &Context, limit: u32) -> Option<CommandBody> {
     cx.tables.lost_connections_due().then_some(CommandBody::Events(EventChange::EndLost { limit }))
+}
+
+pub(super) fn expire_caps(cx: &Context, limit: u32) -> Option<CommandBody> {
+    let (_, app) = cx.tables.caps_due(cx.now.wall_ms)?;
+    Some(CommandBody::User(Box::new(UserChange::ExpireCaps { app, limit })))
 }
 
 pub(super) fn index_users(cx: &Context, limit: u32) -> Option<CommandBody> {

@@ -35,6 +35,7 @@ pub(super) enum PeriodicTask {
     EndLostConnections,
     FreeNumbers,
     IndexUsers,
+    ExpireCaps,
     PurgePublishes,
     HandOver,
     TakeBack,
@@ -45,7 +46,7 @@ pub(super) enum PeriodicTask {
 
 impl PeriodicTask {
     /// All tasks, in the order in which a tick starts them.
-    pub(super) const ALL: [Self; 25] = [
+    pub(super) const ALL: [Self; 26] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -66,6 +67,7 @@ impl PeriodicTask {
         Self::EndLostConnections,
         Self::FreeNumbers,
         Self::IndexUsers,
+        Self::ExpireCaps,
         Self::HandOver,
         Self::TakeBack,
         Self::ContinueDeferred,
@@ -94,6 +96,7 @@ impl PeriodicTask {
             Self::EndLostConnections => "end_lost_connections",
             Self::FreeNumbers => "free_numbers",
             Self::IndexUsers => "index_users",
+            Self::ExpireCaps => "expire_caps",
             Self::HandOver => "hand_over",
             Self::ContinueDeferred => "deferred_work",
             Self::ForgetHanded
@@ -133,6 +136,8 @@ impl PeriodicTask {
             Self::EndLostConnections | Self::HandOver => {
                 Bounds { least: 1_024, doubled: 1_024, most: 16_384 }
             }
+            // Each item may be a large set.
+            Self::ExpireCaps => Bounds { least: 64, doubled: 128, most: 512 },
             Self::IndexUsers => Bounds { least: 1_024, doubled: 1_024, most: 8_192 },
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
@@ -170,6 +175,7 @@ impl PeriodicTask {
             | Self::PurgeEvents
             | Self::EndLostConnections
             | Self::IndexUsers
+            | Self::ExpireCaps
             | Self::FreeNumbers => 1_000,
             Self::SettleLost => 2_000,
             Self::RecordSeen => 60_000,

@@ -5,6 +5,7 @@
 pub(super) mod alias_change;
 pub(super) mod denied_publish;
 pub(super) mod quotas;
+pub(crate) mod rules;
 pub(super) mod strict;
 pub(super) mod unknown_ids;
 pub(super) mod when_full;

@@ -203,6 +203,8 @@ fn is_still_meant(state: State) -> bool {
             | DropReason::LoggedOut
             | DropReason::OptedOut
             | DropReason::OtherDevice
+            | DropReason::Capped
+            | DropReason::HeldOut
             | DropReason::LeftAudience => false,
         },
     }

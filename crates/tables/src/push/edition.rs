@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{localized, sets::PushSets, texts, waves, zone_groups};
+use super::{localized, sets::PushSets, texts::Texts, variants, waves, zone_groups};
 use crate::{
     Tables,
     storage::{error::StoreError, view::View},
@@ -44,17 +44,19 @@ fn edition(view: &View, push: &PushSets, no: TerminalNo) -> Result<Option<Editio
         Some(zone) => zone,
         None => profile::defaults(view, push.row.app)?.time_zone,
     };
+    let variants = variants::of(view, push)?;
+    let texts = Texts { own: &row.languages, variants: &variants };
     let (text, expires_at_ms) = match waves::with_terminal(view, push.id, no)?.map(|(_, wave)| wave.slice) {
         Some(Slice::Members { text, expires_at_ms, .. }) => (text, expires_at_ms),
         _ => {
-            let parts = texts::choose(view, push.row.app, &row.languages, RoaringBitmap::from([no.0]))?;
+            let parts = texts.choose(view, push, RoaringBitmap::from([no.0]))?;
             (parts.into_keys().next().flatten(), expiry_in(view, push, &row, &zone)?)
         }
     };
-    let language = texts::language(&row.languages, text).unwrap_or_else(|| "default".to_owned());
+    let language = texts.language(text).unwrap_or("default").to_owned();
     Ok(push.message_in(view, text)?.map(|message| Edition {
         message,
-        language: (!row.languages.is_empty()).then_some(language),
+        language: texts.all().any(|language| !language.is_empty()).then_some(language),
         release: row.local_time.is_some().then_some((expires_at_ms.saturating_sub(row.ttl_ms), zone)),
         expires_at_ms,
     }))

@@ -1,12 +1,14 @@
-//! Stores what makes a push *localized*: its translations and its local time.
+//! Stores what makes a push *localized*: its translations, its variants and its local time. The waves of such a push
+//! store their members.
 
 use cluster_proto::{
     PushId,
     command::{LocalTime, PushOptions, ReleasePlan, Translation, ZoneHash},
     rows::{LocalizedRow, Slice},
+    variant::{Variant, VariantRow, VariantsRow},
 };
 
-use super::sets::PushSets;
+use super::{sets::PushSets, variants};
 use crate::storage::{
     db::{Read, read},
     error::StoreError,
@@ -19,16 +21,25 @@ use crate::storage::{
 pub(crate) struct Localized {
     texts: Vec<Translation>,
     row: LocalizedRow,
+    variants: VariantsRow,
 }
 
 impl Localized {
-    /// Returns `None` if there is neither part.
-    pub(crate) fn new(texts: Vec<Translation>, local_time: Option<LocalTime>, ttl_ms: u64) -> Option<Self> {
-        if texts.is_empty() && local_time.is_none() {
-            return None;
-        }
-        let languages = texts.iter().map(|text| text.language.clone()).collect();
-        Some(Self { texts, row: LocalizedRow { languages, local_time, ttl_ms } })
+    pub(crate) fn new(
+        mut texts: Vec<Translation>,
+        variants: Vec<Variant>,
+        local_time: Option<LocalTime>,
+        ttl_ms: u64,
+    ) -> Self {
+        let languages_of = |texts: &[Translation]| texts.iter().map(|text| text.language.clone()).collect();
+        let row = LocalizedRow { languages: languages_of(&texts), local_time, ttl_ms };
+        let variants = variants.into_iter().map(|Variant { name, percent, is_holdout, texts: own }| {
+            let languages = languages_of(&own);
+            texts.extend(own);
+            VariantRow { name, percent, is_holdout, languages }
+        });
+        let variants = VariantsRow(variants.collect());
+        Self { texts, row, variants }
     }
 
     /// Gives the push the plan that waves need, and returns its whole time to live. With a local time, it lasts from the
@@ -55,6 +66,9 @@ impl Localized {
 
     pub(super) fn insert(&self, txn: &mut Txn<'_>, push: PushId) {
         txn.insert(keys::localized(push), &self.row);
+        if !self.variants.0.is_empty() {
+            txn.insert(keys::variants(push), &self.variants);
+        }
         for (index, text) in (0..=u8::MAX).zip(&self.texts) {
             txn.insert(keys::translation(push, index), text);
         }
@@ -68,10 +82,16 @@ pub(crate) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<Localize
 
 /// Removes the rows of a purged push, before those of its waves. Returns how many there were.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
-    let Some(row) = row(txn, push)? else { return Ok(0) };
+    let row = row(txn, push)?;
+    // A cap may be set after a push was scheduled, and then counts that push too.
+    if row.is_none() && !(txn.agreed.has_rules && push.row.release.is_some()) {
+        return Ok(0);
+    }
     let mut all = txn.keys(&keys::localized(push.id), usize::MAX)?;
     all.extend(txn.keys(&keys::all_wave_members(push.id), usize::MAX)?);
-    all.extend((0..=u8::MAX).take(row.languages.len()).map(|index| keys::translation(push.id, index)));
+    let of_variants: usize = variants::of(txn, push)?.0.iter().map(|variant| variant.languages.len()).sum();
+    let texts = row.map_or(0, |row| row.languages.len()) + of_variants;
+    all.extend((0..=u8::MAX).take(texts).map(|index| keys::translation(push.id, index)));
     let expiries: Vec<_> =
         push.waves(txn)?.iter().filter_map(|(_, slice)| early_expiry(push, *slice)).collect();
     let count = (all.len() + expiries.len()) as u64;

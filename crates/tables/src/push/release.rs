@@ -16,7 +16,9 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad, deadlines, local_time, localized,
+    broad,
+    by_user::ByUser,
+    deadlines, local_time, localized,
     sets::PushSets,
     spread, waiting,
     wake_sets::WakeSet,
@@ -170,8 +172,8 @@ pub(super) fn due_at(due_ms: u64) -> ReleaseRow {
     ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 }
 }
 
-/// Releases a new push that has waves only for its texts. That happens in the command that accepts it, so that it keeps
-/// its order among the pushes of a terminal.
+/// Releases a new push that has waves only for its texts or caps. That happens in the command that accepts it, so that it
+/// keeps its order among the pushes of a terminal, unless it takes several steps.
 pub(crate) fn release_if_immediate(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -183,12 +185,17 @@ pub(crate) fn release_if_immediate(
     if waits || sets.awaits_audience(txn)? {
         return Ok(());
     }
+    let by_user = ByUser::of(txn, &sets)?;
+    if by_user.first_beyond_step(txn, &sets, 0)?.is_some() {
+        return Ok(());
+    }
     let localized = localized::row(txn, &sets)?;
     let filter = match txn.level() >= Level::V0_4 {
         true => AudienceFilter::of_new_push(txn, &sets)?,
         false => AudienceFilter::new(txn, &mut sets, resolve)?,
     };
-    WaveWriter { filter, localized: localized.as_ref(), is_online_only }.release_all(txn, &mut sets)?;
+    WaveWriter { filter, by_user, localized: localized.as_ref(), is_online_only }
+        .release_all(txn, &mut sets)?;
     sets.set_phase(txn, ReleasePhase::Done);
     sets.close(txn)
 }
@@ -413,12 +420,22 @@ fn advance(
         }
     }
     let filter = AudienceFilter::new(txn, sets, resolve)?;
-    let writer = WaveWriter { filter, localized: localized.as_ref(), is_online_only: false };
+    let by_user = ByUser::of(txn, sets)?;
+    let rows_max = by_user.rows_per_step(txn);
+    let writer = WaveWriter { filter, by_user, localized: localized.as_ref(), is_online_only: false };
     let size_min = sets.row.audience_len.div_ceil(writer.steps_max()).max(1);
     if let Some((local, ttl_ms)) = local {
-        return advance_by_zone(txn, sets, &writer, &Schedule { local, ttl_ms, pace: &plan.pace, size_min });
+        return advance_by_zone(
+            txn,
+            sets,
+            &writer,
+            &Schedule { local, ttl_ms, pace: &plan.pace, size_min, rows_max },
+        );
     }
     match plan.pace {
+        Pace::AtOnce if release.next > 0 || writer.by_user.first_beyond_step(txn, sets, 0)?.is_some() => {
+            advance_to(txn, sets, &writer, (Some(u32::MAX), true), 0)?;
+        }
         Pace::AtOnce => {
             writer.release(txn, sets, Slice::All)?;
             sets.set_phase(txn, ReleasePhase::Done);
@@ -433,40 +450,54 @@ fn advance(
             advance_by(txn, sets, &writer, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
         }
         Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
-            let at = release.next as usize;
-            let before = at.checked_sub(1).and_then(|before| stages.get(before));
-            // A native address cannot acknowledge, so its service's acceptance counts instead.
-            let mut native = WakeSet::Native.all(txn, sets.id)?;
-            if !native.is_empty() {
-                native -= sets.whole(txn, State::Delivered)?;
-            }
-            let acknowledged = sets.count(State::Delivered) + native.len();
-            if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(acknowledged, stage, of)) {
-                match on_low {
-                    OnLow::Hold => sets.set_phase(txn, ReleasePhase::HeldLow(fraction)),
-                    OnLow::Halt => {
-                        sets.set_phase(txn, ReleasePhase::Halted(fraction));
-                        txn.put(keys::halted(sets.id), &());
-                    }
-                }
-                return Ok(());
-            }
-            let Some(stage) = stages.get(at) else {
-                sets.set_phase(txn, ReleasePhase::Done);
-                return Ok(());
-            };
-            writer.release(
-                txn,
-                sets,
-                Slice::Buckets { from: before.map_or(0, |stage| stage.upto), to: stage.upto },
-            )?;
-            set_next(sets, release.next + 1);
-            if at + 1 == stages.len() {
-                sets.set_phase(txn, ReleasePhase::Done);
-            } else {
-                wait_until(txn, sets, txn.now_ms().saturating_add(stage.wait_ms));
+            advance_by_stage(txn, sets, &writer, (&stages, on_low), of)?;
+        }
+    }
+    Ok(())
+}
+
+fn advance_by_stage(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    writer: &WaveWriter<'_>,
+    (stages, on_low): (&[Stage], OnLow),
+    of: Option<u64>,
+) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
+    let at = release.next as usize;
+    let cursor = txn.read::<u32>(&keys::stage_cursor(sets.id))?;
+    let of = of.filter(|_| cursor.is_none());
+    let before = at.checked_sub(1).and_then(|before| stages.get(before));
+    // A native address cannot acknowledge, so its service's acceptance counts instead.
+    let mut native = WakeSet::Native.all(txn, sets.id)?;
+    if !native.is_empty() {
+        native -= sets.whole(txn, State::Delivered)?;
+    }
+    let acknowledged = sets.count(State::Delivered) + native.len();
+    if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(acknowledged, stage, of)) {
+        match on_low {
+            OnLow::Hold => sets.set_phase(txn, ReleasePhase::HeldLow(fraction)),
+            OnLow::Halt => {
+                sets.set_phase(txn, ReleasePhase::Halted(fraction));
+                txn.put(keys::halted(sets.id), &());
             }
         }
+        return Ok(());
+    }
+    let Some(stage) = stages.get(at) else {
+        sets.set_phase(txn, ReleasePhase::Done);
+        return Ok(());
+    };
+    let slice = Slice::Buckets { from: before.map_or(0, |stage| stage.upto), to: stage.upto };
+    if !writer.release_step(txn, sets, slice, cursor)? {
+        wait_until(txn, sets, txn.now_ms());
+        return Ok(());
+    }
+    set_next(sets, release.next + 1);
+    if at + 1 == stages.len() {
+        sets.set_phase(txn, ReleasePhase::Done);
+    } else {
+        wait_until(txn, sets, txn.now_ms().saturating_add(stage.wait_ms));
     }
     Ok(())
 }
@@ -540,10 +571,17 @@ fn advance_to(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
     writer: &WaveWriter<'_>,
-    (last, is_last): (Option<u32>, bool),
-    interval_ms: u64,
+    (mut last, mut is_last): (Option<u32>, bool),
+    mut interval_ms: u64,
 ) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
+    let beyond = writer.by_user.first_beyond_step(txn, sets, release.next)?;
+    if let Some((beyond, planned)) = beyond.zip(last).filter(|(beyond, planned)| beyond <= planned) {
+        // A shorter wave is followed sooner, which keeps about the same pace.
+        interval_ms = interval_ms.saturating_mul((beyond - release.next).into())
+            / (u64::from(planned - release.next) + 1);
+        (last, is_last) = (Some(beyond - 1), false);
+    }
     if let Some(last) = last {
         writer.release(txn, sets, Slice::Numbers { first: release.next, last })?;
     }

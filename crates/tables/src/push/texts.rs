@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, PushId, TerminalSet, command::Translation, profile::substitutes};
+use cluster_proto::{
+    AppId, PushId, TerminalSet, command::Translation, profile::substitutes, variant::VariantsRow,
+};
 use roaring::RoaringBitmap;
 
-use super::{localized, members, sets::PushSets, waves};
+use super::{localized, members, sets::PushSets, variants, waves};
 use crate::{
     Tables,
     storage::{
@@ -46,38 +48,87 @@ impl Tables {
     }
 }
 
-/// See [`Tables::by_language`].
+/// See [`Tables::by_language`]. A language has one part for each variant.
 pub(crate) fn by_language(
     tables: &impl Read,
     push: &PushSets,
 ) -> Result<Vec<(Option<String>, RoaringBitmap)>, StoreError> {
-    let languages = languages(tables, push)?;
+    let (own, variants) = (languages(tables, push)?, variants::of(tables, push)?);
+    let texts = Texts { own: &own, variants: &variants };
     let audience = push.audience(tables)?;
     let unreleased = &audience - members::released(tables, push.id, &audience)?;
-    let mut parts = choose(tables, push.row.app, &languages, unreleased)?;
+    let mut parts = texts.choose(tables, push, unreleased)?;
     for (wave, part) in members::by_wave(tables, push.id, &audience)? {
         *parts.entry(waves::find(tables, wave)?.and_then(|wave| wave.slice.text())).or_default() |= part;
     }
-    Ok(parts.into_iter().map(|(text, part)| (language(&languages, text), part)).collect())
+    Ok(parts.into_iter().map(|(text, part)| (texts.language(text).map(str::to_owned), part)).collect())
 }
 
-/// Splits terminals by their current languages. No part is empty.
-pub(super) fn choose(
-    tables: &impl Read,
-    app: AppId,
-    languages: &[String],
-    mut terminals: RoaringBitmap,
-) -> Result<ByText, StoreError> {
-    let mut parts = ByText::new();
-    if !languages.is_empty() {
-        for (index, part) in (0..=u8::MAX).zip(readers(tables, app, &terminals, languages)?) {
-            terminals -= &part;
-            parts.insert(Some(index), part);
-        }
+/// The languages of a push's texts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Texts<'a> {
+    /// The push's own translations.
+    pub(super) own: &'a [String],
+    pub(super) variants: &'a VariantsRow,
+}
+
+/// The texts among which the terminals of one variant choose.
+struct Choice<'a> {
+    default: Option<u8>,
+    /// The index of the first of `languages`.
+    first: usize,
+    languages: &'a [String],
+}
+
+impl<'a> Texts<'a> {
+    /// Returns the languages by the index of their texts. That of a variant's default text is empty.
+    pub(super) fn all(self) -> impl Iterator<Item = &'a String> {
+        self.own.iter().chain(self.variants.0.iter().flat_map(|variant| &variant.languages))
     }
-    parts.insert(None, terminals);
-    parts.retain(|_, part| !part.is_empty());
-    Ok(parts)
+
+    /// Returns `None` for a default text.
+    pub(super) fn language(self, text: Option<u8>) -> Option<&'a str> {
+        self.all().nth(usize::from(text?)).map(String::as_str).filter(|language| !language.is_empty())
+    }
+
+    /// Splits terminals by their variants and current languages. No part is empty.
+    pub(super) fn choose(
+        self,
+        tables: &impl Read,
+        push: &PushSets,
+        mut terminals: RoaringBitmap,
+    ) -> Result<ByText, StoreError> {
+        let mut groups = Vec::new();
+        for (index, _) in (0..).zip(&self.variants.0).filter(|(_, variant)| !variant.languages.is_empty()) {
+            let group = variants::among(tables, push.id, index, &terminals)?;
+            terminals -= &group;
+            groups.push((self.choice(Some(index.into())), group));
+        }
+        groups.push((self.choice(None), terminals));
+        let mut parts = ByText::new();
+        for (Choice { default, first, languages }, mut group) in groups {
+            if !languages.is_empty() {
+                for (index, part) in (first..).zip(readers(tables, push.row.app, &group, languages)?) {
+                    group -= &part;
+                    parts.insert(Some(index as u8), part);
+                }
+            }
+            parts.insert(default, group);
+        }
+        parts.retain(|_, part| !part.is_empty());
+        Ok(parts)
+    }
+
+    fn choice(self, variant: Option<usize>) -> Choice<'a> {
+        let all = &self.variants.0;
+        let Some((index, [_, languages @ ..])) = variant.map(|index| (index, &all[index].languages[..]))
+        else {
+            return Choice { default: None, first: 0, languages: self.own };
+        };
+        let default =
+            self.own.len() + all[..index].iter().map(|earlier| earlier.languages.len()).sum::<usize>();
+        Choice { default: Some(default as u8), first: default + 1, languages }
+    }
 }
 
 /// Returns the terminals that each translation suits best, also as a substitute.
@@ -96,10 +147,6 @@ fn readers(
         parts[index] |= part;
     }
     Ok(parts)
-}
-
-pub(super) fn language(languages: &[String], text: Option<u8>) -> Option<String> {
-    languages.get(usize::from(text?)).cloned()
 }
 
 fn languages(tables: &impl Read, push: &PushSets) -> Result<Vec<String>, StoreError> {

@@ -9,8 +9,8 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
-    audience_filter::AudienceFilter, broad, collapse_keys, deadlines, localized, members, sets::PushSets,
-    supersede, texts, wake_sets, waves,
+    audience_filter::AudienceFilter, broad, by_user::ByUser, collapse_keys, deadlines, localized, members,
+    sets::PushSets, supersede, texts::Texts, wake_sets, waves,
 };
 use crate::{
     Effect,
@@ -26,6 +26,7 @@ const WAVES_MAX: u64 = 4 * STEPS_MAX;
 /// What the waves of one step have in common.
 pub(super) struct WaveWriter<'a> {
     pub(super) filter: AudienceFilter,
+    pub(super) by_user: ByUser,
     pub(super) localized: Option<&'a LocalizedRow>,
     /// The push has been dropped for offline terminals.
     pub(super) is_online_only: bool,
@@ -33,11 +34,23 @@ pub(super) struct WaveWriter<'a> {
 
 impl WaveWriter<'_> {
     pub(super) fn steps_max(&self) -> u64 {
-        STEPS_MAX.min(WAVES_MAX / (self.languages().len() as u64 + 1))
+        STEPS_MAX.min(WAVES_MAX / (self.texts().all().count() as u64 + 1))
     }
 
-    fn languages(&self) -> &[String] {
-        self.localized.map(|row| row.languages.as_slice()).unwrap_or_default()
+    fn texts(&self) -> Texts<'_> {
+        let own = self.localized.map(|row| row.languages.as_slice()).unwrap_or_default();
+        Texts { own, variants: &self.by_user.variants }
+    }
+
+    /// Drops the terminals of a wave that must not receive it, and returns the others.
+    fn pass(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        pending: RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let pending = self.filter.pass(txn, sets, pending)?;
+        self.by_user.pass(txn, sets, pending)
     }
 
     /// Releases the terminals that are pending in a slice, if there are any.
@@ -52,7 +65,7 @@ impl WaveWriter<'_> {
         if matches!(sets.row.audience, AudienceRow::Small(_)) {
             pending = sets.in_part(txn, &pending)?;
         }
-        let pending = self.filter.pass(txn, sets, pending)?;
+        let pending = self.pass(txn, sets, pending)?;
         if pending.is_empty() {
             return Ok(());
         }
@@ -65,16 +78,42 @@ impl WaveWriter<'_> {
         self.write(txn, sets, wave, slice, pending)
     }
 
+    /// Like [`Self::release`], from `cursor` on and as far as one step reaches. Returns whether the slice is finished, and
+    /// otherwise stores the next cursor.
+    pub(super) fn release_step(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        slice: Slice,
+        cursor: Option<u32>,
+    ) -> Result<bool, StoreError> {
+        let first = cursor.unwrap_or(0);
+        // Only stored members can describe a part of a slice.
+        let beyond = self.by_user.first_beyond_step(txn, sets, first)?.filter(|_| self.localized.is_some());
+        if cursor.is_none() && beyond.is_none() {
+            return self.release(txn, sets, slice).map(|()| true);
+        }
+        let reached =
+            sets.pending_in(txn, Slice::Numbers { first, last: beyond.map_or(u32::MAX, |no| no - 1) })?;
+        let (pending, expires_at_ms) = (sets.in_slice(txn, slice, &reached)?, sets.row.expires_at_ms);
+        self.release_until(txn, sets, pending, expires_at_ms)?;
+        match beyond {
+            Some(no) => txn.put(keys::stage_cursor(sets.id), &no),
+            None => txn.delete(keys::stage_cursor(sets.id)),
+        }
+        Ok(beyond.is_none())
+    }
+
     /// Releases a localized push like one without a plan: its fallback and its best-effort subscribers are served even
     /// if nobody is pending.
     pub(super) fn release_all(&self, txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
         let (pending, expires_at_ms) = (sets.pending_in(txn, Slice::All)?, sets.row.expires_at_ms);
-        let pending = self.filter.pass(txn, sets, pending)?;
+        let pending = self.pass(txn, sets, pending)?;
         deadlines::start(txn, sets, Slice::All)?;
         self.write_by_text(txn, sets, pending, expires_at_ms).map(drop)
     }
 
-    /// Releases pending terminals whose local time has come.
+    /// Releases these pending terminals of a localized push.
     pub(super) fn release_until(
         &self,
         txn: &mut Txn<'_>,
@@ -82,7 +121,7 @@ impl WaveWriter<'_> {
         pending: RoaringBitmap,
         expires_at_ms: u64,
     ) -> Result<(), StoreError> {
-        let pending = self.filter.pass(txn, sets, pending)?;
+        let pending = self.pass(txn, sets, pending)?;
         if pending.is_empty() {
             return Ok(());
         }
@@ -104,7 +143,7 @@ impl WaveWriter<'_> {
         expires_at_ms: u64,
     ) -> Result<Vec<Slice>, StoreError> {
         members::mark_released(txn, sets.id, &pending)?;
-        let mut parts = texts::choose(txn, sets.row.app, self.languages(), pending)?;
+        let mut parts = self.texts().choose(txn, sets, pending)?;
         if is_shown_next(sets) {
             // Best-effort subscribers get the first wave, which must have the default text.
             parts.entry(None).or_default();

@@ -12,7 +12,10 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{broad, local_time, members, sets::PushSets, spread, zone_groups::ZoneGroups};
-use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
+use crate::{
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    terminal::users::column,
+};
 
 const SECOND_MS: u64 = 1_000;
 /// Apply depends on this.
@@ -25,6 +28,8 @@ pub(super) struct Schedule<'a> {
     pub(super) pace: &'a Pace,
     /// A pace releases at least this many terminals at a time, which bounds the number of waves.
     pub(super) size_min: u64,
+    /// How many rows of users a wave may read, if the push depends on them.
+    pub(super) rows_max: Option<usize>,
 }
 
 /// What is due now. Times are log times.
@@ -63,6 +68,10 @@ impl Schedule<'_> {
                 pace.waiting = 0;
             } else if is_due(txn, pace) {
                 let (size, interval_ms) = self.next_wave(pace);
+                let beyond =
+                    self.rows_max.and_then(|mut rows| column::first_beyond(&terminals, 0, &mut rows));
+                let room = beyond.map_or(size, |no| terminals.range_cardinality(..no));
+                let (size, interval_ms) = shortened((size, interval_ms), room);
                 let surplus = terminals.len().saturating_sub(size);
                 terminals.remove_biggest(surplus);
                 let due_ms = txn.agreed.time.log_ms(group.at_ms).max(pace.due_ms);
@@ -161,7 +170,7 @@ impl Schedule<'_> {
 
     /// Returns the size of a group's next wave, and the time until the one after it.
     fn next_wave(&self, &GroupPace { passed, waiting, .. }: &GroupPace) -> (u64, u64) {
-        match *self.pace {
+        let wave = match *self.pace {
             Pace::PerSecond(per_second) => {
                 let per_second = u64::from(per_second.max(1));
                 let size = per_second.max(self.size_min);
@@ -175,7 +184,17 @@ impl Schedule<'_> {
             }
             // The API refuses stages with a local time.
             Pace::AtOnce | Pace::Stages { .. } | Pace::StagesOfReached { .. } => (waiting, 0),
-        }
+        };
+        self.rows_max.map_or(wave, |rows| shortened(wave, (rows * column::CHUNK_LEN) as u64))
+    }
+}
+
+/// Limits the size of a wave, and has the next one follow sooner.
+fn shortened((size, interval_ms): (u64, u64), size_max: u64) -> (u64, u64) {
+    if size <= size_max {
+        (size, interval_ms)
+    } else {
+        (size_max, interval_ms.saturating_mul(size_max) / size)
     }
 }
 

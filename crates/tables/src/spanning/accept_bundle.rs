@@ -12,13 +12,14 @@ use cluster_proto::{
     link::{DirectPush, DirectPushes, Origin, PublishOptions},
     provenance::{Provenance, SentBy},
     rows::{AppRow, AudienceFilterRow, InboundRow, Sender},
+    sending::Cap,
     wake::WakeOptions,
 };
 
 use super::accept_push;
 use crate::{
     Applied, Effect, Refusal,
-    app::{self, quotas, when_full},
+    app::{self, quotas, rules, when_full},
     audience::{self, About},
     effect::DIRECT_TARGETS_MAX,
     push::{
@@ -115,6 +116,7 @@ struct App {
     row: AppRow,
     has_opt_outs: bool,
     waits_when_full: bool,
+    caps: Vec<Cap>,
     /// The stored bytes that the app's count does not include yet.
     uncounted: u64,
 }
@@ -178,8 +180,16 @@ impl Accepting<'_> {
         let is_plain = push.event_of.is_none() && message.kind == push.audience.kind();
         let PublishOptions { exchange, retained_ttl_ms, .. } = PublishOptions::at(self.published, index);
         let options = self.options.of(index);
-        let Some(plain @ Plain { category, .. }) = Plain::of(self.category, options).filter(|_| is_plain)
-        else {
+        let mut plain = Plain::of(self.category, options).filter(|_| is_plain);
+        if txn.agreed.has_rules
+            && let Some(category) = plain.and_then(|plain| plain.category)
+            && self
+                .app(txn, message.app)?
+                .is_some_and(|app| app.caps.iter().any(|cap| cap.category == category))
+        {
+            plain = None;
+        }
+        let Some(plain @ Plain { category, .. }) = plain else {
             let accept = AcceptPush { exchange, retained_ttl_ms, ..push.with(encoded.decode()) };
             return self.accept_decoded(txn, push, accept, options);
         };
@@ -315,8 +325,15 @@ impl Accepting<'_> {
             self.count_bytes(txn)?;
             let has_opt_outs = opt_out::is_used(txn, id)?;
             let waits_when_full = when_full::waits(txn, id)?;
-            self.app =
-                app::find(txn, id)?.map(|row| App { id, row, has_opt_outs, waits_when_full, uncounted: 0 });
+            let caps = rules::of(txn, id)?.map(|rules| rules.caps).unwrap_or_default();
+            self.app = app::find(txn, id)?.map(|row| App {
+                id,
+                row,
+                has_opt_outs,
+                waits_when_full,
+                caps,
+                uncounted: 0,
+            });
         }
         Ok(self.app.as_mut())
     }

@@ -14,7 +14,7 @@ use cluster_proto::{
 
 use crate::{
     Applied, Effect, Refusal, Tables,
-    app::{self, quotas, when_full},
+    app::{self, quotas, rules, when_full},
     audience::{self, About},
     events::stream,
     push::{
@@ -75,6 +75,7 @@ pub(crate) fn accept_with(
     let mut sent_by = None;
     let (mut wake_options, mut overrides) = (None, None);
     let (mut texts, mut local_time) = (Vec::new(), None);
+    let mut variants = Vec::new();
     let mut fallback = None;
     let mut category = None;
     let mut enough = None;
@@ -90,6 +91,7 @@ pub(crate) fn accept_with(
             AcceptOption::Wake(given) => wake_options = Some(given),
             AcceptOption::WakeOverrides(given) => overrides = Some(given),
             AcceptOption::Texts(given) => texts = given,
+            AcceptOption::Variants(given) => variants = given,
             AcceptOption::AtLocal(given) => local_time = Some(given),
             AcceptOption::Fallback(given) => fallback = Some(given),
             AcceptOption::Category(given) => category = Some(given),
@@ -105,7 +107,10 @@ pub(crate) fn accept_with(
         return Ok(answered_before(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
     }
     let ignores_opt_out = filter.ignores_opt_out;
-    let localized = Localized::new(texts, local_time, push.ttl_ms);
+    // Caps are applied to waves.
+    let is_localized = !(texts.is_empty() && variants.is_empty() && local_time.is_none())
+        || !rules::caps(txn, app, category.as_deref())?.is_empty();
+    let localized = is_localized.then(|| Localized::new(texts, variants, local_time, push.ttl_ms));
     let call = Call {
         filter,
         fallback,

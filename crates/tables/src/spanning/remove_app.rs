@@ -194,6 +194,8 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         keys::successors(app),
         keys::record(app, ""),
         keys::alias(app, ""),
+        keys::cap_places_of(app),
+        keys::cap_expiries(app),
     ]) {
         let some = txn.keys(&all, left)?;
         left -= some.len();
@@ -229,6 +231,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::waits_when_full(app));
         txn.delete(keys::wakes_by_default(app));
         txn.delete(keys::fallback_gate(app));
+        txn.delete(keys::rules(app));
     }
     if txn.agreed.has_wakes {
         txn.delete(keys::wake_app(app));

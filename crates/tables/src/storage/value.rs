@@ -98,6 +98,8 @@ stored! {
     cluster_proto::rows::AliasRow => "alias",
     cluster_proto::user::UserRecord => "record of a user",
     cluster_proto::user::OverlayRow => "values that a record hides",
+    cluster_proto::sending::SendingRules => "rules of an app",
+    cluster_proto::variant::VariantsRow => "variants of a push",
     cluster_proto::rows::FormerUser => "former user",
     cluster_proto::profile::Profile => "profile",
     cluster_proto::profile::ProfileDefaults => "profile defaults",

@@ -5,6 +5,7 @@ use cluster_grpc::admin;
 use cluster_proto::Level;
 use serde_json::json;
 
+use super::sending::{SendingArgs, SendingInfo};
 use crate::cli::{
     Failure,
     client::{Client, level, rpc},
@@ -99,6 +100,8 @@ pub(super) struct SettingsArgs {
     /// The quiet hours of terminals that have none of their own, such as 22:00-07:00, or off
     #[arg(long, value_name = "FROM-TO")]
     quiet_hours: Option<String>,
+    #[command(flatten)]
+    sending: SendingArgs,
 }
 
 impl SettingsArgs {
@@ -123,6 +126,7 @@ impl SettingsArgs {
             alias_change: checked_alias_change(self.alias_change, client).await?,
             default_time_zone: self.default_time_zone,
             quiet_hours: self.quiet_hours,
+            sending: self.sending.into_request(client).await?,
         })
     }
 }
@@ -175,6 +179,7 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
                 alias_change: given.alias_change,
                 default_time_zone: given.default_time_zone,
                 quiet_hours: given.quiet_hours,
+                sending: given.sending,
                 rules: Vec::new(),
             };
             let app = client.call(request, rpc!(apps.create)).await?;
@@ -327,6 +332,7 @@ fn json(app: &admin::App) -> serde_json::Value {
         "alias_change": alias_change(app),
         "default_time_zone": app.default_time_zone,
         "quiet_hours": Some(&app.quiet_hours).filter(|hours| !hours.is_empty()),
+        "sending": app.sending.as_ref().map(SendingInfo::of),
         "quotas": {
             "terminals": quotas.terminals(),
             "connections": quotas.connections(),
@@ -376,5 +382,6 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             + "\ndefault wake: "
             + default_wake(app)
             + &defaults(app)
+            + &app.sending.as_ref().map(|rules| SendingInfo::of(rules).text()).unwrap_or_default()
     })
 }

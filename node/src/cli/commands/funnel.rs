@@ -21,6 +21,8 @@ pub(super) enum By {
     Language,
     /// Terminals, by how they were reached
     Channel,
+    /// Terminals, by the variant of their user
+    Variant,
 }
 
 #[derive(Debug, Serialize)]
@@ -28,7 +30,7 @@ struct Funnel {
     by: &'static str,
     pushes: u64,
     unknown_audiences: u64,
-    /// The languages or channels, and then the total.
+    /// The languages, channels or variants, and then the total.
     rows: Vec<Row>,
 }
 
@@ -61,6 +63,7 @@ pub(super) async fn show(
         By::User => "user",
         By::Language => "language",
         By::Channel => "channel",
+        By::Variant => "variant",
     };
     let request = admin::FunnelRequest {
         app: client.app.clone(),

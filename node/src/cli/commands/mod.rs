@@ -32,6 +32,7 @@ mod push;
 mod push_search;
 mod receipts;
 mod recovery;
+mod sending;
 mod setup;
 mod status;
 mod terminals;

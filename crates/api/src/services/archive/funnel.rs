@@ -1,4 +1,4 @@
-//! `Archive/Funnel`: counts a push or campaign by terminal, user, language or channel.
+//! `Archive/Funnel`: counts a push or campaign by terminal, user, language, channel or variant.
 
 use std::cmp::Reverse;
 
@@ -36,11 +36,12 @@ impl Services {
             "user" => FunnelBy::User,
             "language" => FunnelBy::Language,
             "channel" => FunnelBy::Channel,
+            "variant" => FunnelBy::Variant,
             _ => {
                 return Err(validate::wrong(
                     Reason::FieldInvalid,
                     "by",
-                    "must be terminal, user, language or channel",
+                    "must be terminal, user, language, channel or variant",
                 ));
             }
         };

@@ -6,6 +6,7 @@ use cluster_proto::{
     event::{Choice, Choices},
     login::{Logins, TopicRule},
     profile::ProfileDefaults,
+    sending::SendingRules,
     wake::{Service, ServiceRow},
 };
 use outbound::webhook::{Secret, check_receiver};
@@ -18,6 +19,7 @@ use crate::{
     services::{
         Services, apps, events, fallbacks, logins, profile,
         secret_marks::{STORED_SECRET, mark, none_stored},
+        sending,
         validate::{self, wrong},
         wakes::{accounts, origins},
         webhooks,
@@ -41,6 +43,7 @@ pub(super) fn describe(
         denied_publish: stored.denied_publish,
         when_full: stored.when_full,
         default_wake: stored.default_wake,
+        sending: stored.sending,
         alias_change: stored.alias_change,
         default_time_zone: Some(stored.default_time_zone),
         quiet_hours: Some(stored.quiet_hours),
@@ -90,6 +93,7 @@ fn without_defaults(settings: admin::UpdateAppRequest) -> admin::UpdateAppReques
         denied_publish: unless(settings.denied_publish, admin::DeniedPublish::Disconnect.into()),
         when_full: unless(settings.when_full, admin::WhenFull::Drop.into()),
         default_wake: unless(settings.default_wake, admin::DefaultWake::Off.into()),
+        sending: Some(sending::without_defaults(settings.sending.unwrap_or_default())),
         alias_change: settings.alias_change,
         default_time_zone: settings
             .default_time_zone
@@ -247,7 +251,11 @@ impl<'a> AppCheck<'a> {
         let zone = faults.take(table, profile::defaults(asked.default_time_zone.as_deref(), None));
         let hours = faults.take(table, profile::defaults(None, asked.quiet_hours.as_deref()));
         let hours = hours.and_then(|change| change.quiet_hours.flatten()).filter(|hours| !hours.is_off());
+        let change =
+            faults.take(table, self.services.read_sending(asked.sending.as_ref())).unwrap_or_default();
+        faults.take(table, self.services.check_sending(None, &change));
         without_defaults(admin::UpdateAppRequest {
+            sending: Some(sending::describe(&SendingRules::default().changed(change))),
             default_time_zone: zone.and_then(|change| change.time_zone.flatten()),
             quiet_hours: Some(profile::text(hours)),
             ..asked

@@ -8,7 +8,9 @@ use cluster_proto::{
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
     provenance::AudienceText,
+    sending::SendingRules,
     settings::publish_lifetime_ms,
+    wake::RECALL_TYPE,
 };
 use tonic::Status;
 
@@ -23,7 +25,7 @@ use super::{
 };
 use crate::{
     auth::Caller,
-    services::{Services, audience_request},
+    services::{Services, audience_request, sending},
     status,
 };
 
@@ -40,10 +42,7 @@ pub(super) struct Checked {
 impl Checked {
     /// Returns the bytes of the payload and all translations.
     pub(super) fn texts_len(&self) -> usize {
-        let translations = self.options.iter().flat_map(|option| match option {
-            AcceptOption::Texts(texts) => &texts[..],
-            _ => &[],
-        });
+        let translations = AcceptOption::texts(&self.options);
         self.accept.message.payload.len() + translations.map(|text| text.payload.len()).sum::<usize>()
     }
 
@@ -65,6 +64,8 @@ pub(super) struct Checker<'a> {
     now_ms: u64,
     /// The app of the previous push, under the name in its request.
     app: Option<(String, App)>,
+    /// That app's rules, if it has any.
+    rules: Option<SendingRules>,
 }
 
 /// An app in which the caller may act.
@@ -82,7 +83,7 @@ struct App {
 
 impl<'a> Checker<'a> {
     pub(super) fn new(services: &'a Services, caller: &'a Caller, trace: &'a CallTrace) -> Self {
-        Self { services, caller, trace, now_ms: services.authorizer.now_ms(), app: None }
+        Self { services, caller, trace, now_ms: services.authorizer.now_ms(), app: None, rules: None }
     }
 
     /// Moves the content of a request into its command. The trace of a push that is refused ends here.
@@ -125,6 +126,7 @@ impl<'a> Checker<'a> {
             ttl_max,
         };
         self.app = Some((name.to_owned(), app));
+        self.rules = tables.sending_rules(id);
         Ok(app)
     }
 
@@ -174,6 +176,9 @@ impl<'a> Checker<'a> {
             accept.ttl_ms = services.publish_ttl_ms(accept.message.kind, ttl_max);
         }
         services.reconcile(&asked, accept).await?;
+        if let Some(Err(refusal)) = self.rules.as_ref().map(|rules| check_category(rules, accept, options)) {
+            services.refuse_unless_repeated(accept, refusal).await?;
+        }
         if let Some(local) = at_local {
             if let Err(conflict) = local_time::check_not_over(&local, accept.ttl_ms, self.now_ms) {
                 services.refuse_unless_repeated(accept, conflict).await?;
@@ -191,6 +196,12 @@ impl<'a> Checker<'a> {
                 }
                 AcceptOption::Enough(enough) => super::enough::check(accept, *enough)?,
                 AcceptOption::Texts(texts) => super::wake_options::check_texts(accept, texts, options)?,
+                AcceptOption::Variants(variants) => {
+                    super::variants::check(accept, options)?;
+                    variants
+                        .iter()
+                        .try_for_each(|it| super::wake_options::check_texts(accept, &it.texts, options))?;
+                }
                 AcceptOption::Fallback(_) => services.check_fallback(accept).await?,
                 _ => {}
             }
@@ -218,6 +229,20 @@ impl<'a> Checker<'a> {
             services.control.admit_push(app).await.map_err(status::too_fast)?;
         }
         Ok(checked)
+    }
+}
+
+/// A push to subscribers can have no category, and the silent wake of a recall is Carillon's own.
+fn check_category(rules: &SendingRules, push: &AcceptPush, options: &[AcceptOption]) -> Result<(), Status> {
+    let category = options.iter().find_map(|option| match option {
+        AcceptOption::Category(name) => Some(name.as_str()),
+        _ => None,
+    });
+    let is_recall = push.message.properties.content_type.as_deref() == Some(RECALL_TYPE);
+    if push.message.kind == PushKind::Topic || is_recall {
+        Ok(())
+    } else {
+        sending::check_category(rules, category)
     }
 }
 

@@ -83,6 +83,7 @@ impl Services {
         }
         let (language, release_at_ms) =
             edition.as_ref().map(|edition| self.explain_edition(edition, &mut words)).unwrap_or_default();
+        let variant = self.explain_user(app, push, no, explanation, &mut words);
         let wake = self.explain_wake(push, no, explanation, &mut words);
         words += &reported_words(&reported);
         words += &self.explain_reports(app, push, no, &reported).unwrap_or_default();
@@ -107,6 +108,7 @@ impl Services {
             owed_before: owed_before as u64,
             expires_at_ms,
             language,
+            variant,
             release_at_ms,
             log_index,
             displayed: reported.contains(&AppReceipt::Displayed),
@@ -155,6 +157,26 @@ impl Services {
             *words += &format!("; text: {language}");
         }
         (edition.language.clone().unwrap_or_default(), release_at_ms)
+    }
+
+    /// Returns the terminal's variant, and adds it and the caps that have stopped the push to the text.
+    fn explain_user(
+        &self,
+        app: AppId,
+        push: PushId,
+        no: TerminalNo,
+        explanation: Explanation,
+        words: &mut String,
+    ) -> String {
+        let whole = self.tables.whole_push(push).filter(|_| explanation == Explanation::Capped);
+        let category = whole.and_then(|(_, whole)| self.tables.category(whole));
+        let caps = category.zip(self.tables.sending_rules(app)).map(|(name, rules)| rules.caps_of(&name));
+        if let Some(caps) = caps.filter(|caps| !caps.is_empty()) {
+            *words += &format!(": {}", crate::services::sending::joined(caps));
+        }
+        let variant = self.tables.variant_of(push, no);
+        words.extend(variant.as_ref().map(|name| format!("; variant: {name}")));
+        variant.unwrap_or_default()
     }
 
     /// Returns the terminal's mark, and adds it to the text, if the push wakes.
@@ -395,6 +417,10 @@ fn dropped(reason: DropReason) -> (Explanation, &'static str) {
         DropReason::OtherDevice => {
             (Explanation::OtherDevice, "another device of the same user was enough before the push was sent")
         }
+        DropReason::Capped => {
+            (Explanation::Capped, "the user had reached a frequency cap of the push's category")
+        }
+        DropReason::HeldOut => (Explanation::HeldOut, "the user is in the variant that gets nothing"),
         DropReason::LeftAudience => (
             Explanation::LeftAudience,
             "the audience no longer selected the terminal when its wave was released",

@@ -23,6 +23,7 @@ mod streams;
 mod texts;
 mod traced;
 mod unknown;
+pub(super) mod variants;
 mod waiting;
 pub(crate) mod wake_options;
 mod watch;
@@ -94,6 +95,9 @@ impl Pushes for Services {
         let named = Named::by(&trial.audience);
         let kind = trial.audience.kind();
         super::category::check_kind(category.is_some(), kind)?;
+        let rules = self.tables.sending_rules(app).unwrap_or_default();
+        category.iter().try_for_each(|name| super::sending::check_declared(&rules, "category", name))?;
+        let caps = category.as_deref().map(|name| rules.caps_of(name)).unwrap_or_default();
         let mut warnings = super::spelling::of_push(&self.tables, app, &trial.audience, None);
         let audience = trial.audience.clone();
         warnings.extend(
@@ -101,16 +105,22 @@ impl Pushes for Services {
                 .await?,
         );
         let meant = self.resolve_audience(app, trial.audience, trial.topic).await?;
-        let answer = self.read_long(move |tables| admin::DryRunResponse {
-            audience: meant.len(),
-            sample: shown(tables, &spread(&meant, trial.sample).collect::<Vec<_>>()),
-            warnings,
-            unknown: named.unknown(tables, app, None),
-            opted_out: if kind == PushKind::Identity {
-                tables.opted_out_of(app, category.as_deref(), &meant).len()
+        let answer = self.read_long(move |tables| {
+            let is_identity = kind == PushKind::Identity;
+            let opted_out = if is_identity {
+                tables.opted_out_of(app, category.as_deref(), &meant)
             } else {
-                0
-            },
+                TerminalSet::new()
+            };
+            admin::DryRunResponse {
+                audience: meant.len(),
+                sample: shown(tables, &spread(&meant, trial.sample).collect::<Vec<_>>()),
+                warnings,
+                unknown: named.unknown(tables, app, None),
+                opted_out: opted_out.len(),
+                capped: tables.capped(app, &caps, &(meant - &opted_out)).len(),
+                caps: super::sending::joined(&caps),
+            }
         });
         answer.await.map(Response::new)
     }

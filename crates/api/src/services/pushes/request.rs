@@ -158,6 +158,9 @@ pub(crate) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptO
     if !request.texts.is_empty() {
         options.push(AcceptOption::Texts(super::texts::read(request)?));
     }
+    if !request.variants.is_empty() {
+        options.push(AcceptOption::Variants(super::variants::read(request)?));
+    }
     if let Some(name) = category::read(&request.category)? {
         options.push(AcceptOption::Category(name));
     }

@@ -1,5 +1,7 @@
 //! Validates the translations of a push, and turns them into payloads.
 
+use std::collections::BTreeMap;
+
 use cluster_grpc::admin;
 use cluster_proto::{
     command::{TEXTS_MAX, Translation},
@@ -19,28 +21,52 @@ use crate::{
 const TAG_SHOWN_MAX: usize = 40;
 
 pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Translation>, Status> {
-    if request.texts.len() > TEXTS_MAX {
-        return Err(too_much("texts", request.texts.len(), TEXTS_MAX, "languages"));
+    translations("texts", &request.texts, request.notification.as_deref(), request)
+}
+
+/// Returns the default text of a variant, with an empty language, and then its translations.
+pub(super) fn read_variant(
+    field: &str,
+    text: &admin::Text,
+    asked: &BTreeMap<String, admin::Text>,
+    request: &admin::PushRequest,
+) -> Result<Vec<Translation>, Status> {
+    let own = request.notification.as_deref();
+    let default = text.notification.clone().zip(own).map(|(given, own)| completed(given, own));
+    let rest = translations(&format!("{field}.texts"), asked, default.as_ref().or(own), request)?;
+    let payload = payload(&format!("{field}.text"), text, own, request)?.into();
+    Ok([Translation { language: String::new(), payload }].into_iter().chain(rest).collect())
+}
+
+/// `default` completes the notifications.
+fn translations(
+    list: &str,
+    asked: &BTreeMap<String, admin::Text>,
+    default: Option<&admin::Notification>,
+    request: &admin::PushRequest,
+) -> Result<Vec<Translation>, Status> {
+    if asked.len() > TEXTS_MAX {
+        return Err(too_much(list, asked.len(), TEXTS_MAX, "languages"));
     }
     let mut len = request.payload.len()
         + request.text.len()
         + request.notification.as_ref().map_or(0, |it| it.encoded_len());
-    if len == 0 || request.texts.contains_key("default") {
+    if len == 0 || asked.contains_key("default") {
         let why =
             "give the default text, for all other languages, as the push's own notification, payload or text";
-        return Err(wrong(Reason::FieldMissing, "texts", why));
+        return Err(wrong(Reason::FieldMissing, list, why));
     }
-    if let Some(default) = &request.notification {
+    if let Some(own) = &request.notification {
         // First, so that a wrong link is not blamed on a text that inherits it.
-        notification::check("notification", default)?;
+        notification::check("notification", own)?;
     }
     let mut texts = Vec::<Translation>::new();
-    for (tag, text) in &request.texts {
+    for (tag, text) in asked {
         let language = parse_language(tag).map_err(|why| {
             let shown: String = tag.chars().take(TAG_SHOWN_MAX).collect();
-            wrong(Reason::FieldInvalid, "texts", format!("{shown:?} is {why}"))
+            wrong(Reason::FieldInvalid, list, format!("{shown:?} is {why}"))
         })?;
-        let field = format!("texts.{language}");
+        let field = format!("{list}.{language}");
         if texts.iter().any(|other| other.language == language) {
             return Err(wrong(
                 Reason::FieldsConflict,
@@ -48,10 +74,10 @@ pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Translation>, Sta
                 "this language is given in two spellings: keep one",
             ));
         }
-        let payload = payload(&field, text, request)?;
+        let payload = payload(&field, text, default, request)?;
         len += payload.len();
         if len > PAYLOAD_LEN_MAX {
-            return Err(too_much("texts", len, PAYLOAD_LEN_MAX, "bytes, with the default text"));
+            return Err(too_much(list, len, PAYLOAD_LEN_MAX, "bytes, with the default text"));
         }
         texts.push(Translation { language, payload: payload.into() });
     }
@@ -59,11 +85,15 @@ pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Translation>, Sta
 }
 
 /// All texts share the push's properties, and so must be of its kind.
-fn payload(field: &str, text: &admin::Text, request: &admin::PushRequest) -> Result<Vec<u8>, Status> {
+fn payload(
+    field: &str,
+    text: &admin::Text,
+    default: Option<&admin::Notification>,
+    request: &admin::PushRequest,
+) -> Result<Vec<u8>, Status> {
     let conflict = |why: &str| Err(wrong(Reason::FieldsConflict, field, why));
     let must_be_utf8 = request.properties.as_ref().is_some_and(|it| it.payload_is_utf8 == Some(true));
-    match (request.notification.as_deref(), &text.notification, text.payload.as_slice(), text.text.as_bytes())
-    {
+    match (default, &text.notification, text.payload.as_slice(), text.text.as_bytes()) {
         (_, None, [], []) => {
             Err(wrong(Reason::FieldMissing, field, "the text is empty: fill it in, or leave it out"))
         }

@@ -154,13 +154,13 @@ impl Undecided {
                  with `carillon app update --default-wake on`, or set no_wake (--no-wake)",
             );
         };
-        let texts = options
-            .iter()
-            .flat_map(|option| if let AcceptOption::Texts(texts) = option { &texts[..] } else { &[] });
+        let texts = AcceptOption::texts(options);
         let translations =
             texts.map(|text| Message { payload: text.payload.clone(), ..push.message.clone() });
-        let mut messages = [push.message.clone()].into_iter().chain(translations);
-        let is_too_large = messages.any(|message| check_size("wake", push, message, &wake, options).is_err());
+        let is_too_large = [push.message.clone()]
+            .into_iter()
+            .chain(translations)
+            .any(|message| check_size("wake", push, message, &wake, options).is_err());
         if is_too_large {
             wake.form = Form::Signal;
         }
@@ -222,7 +222,8 @@ pub(super) fn check_texts(
     let Some(wake) = wake else { return Ok(()) };
     texts.iter().try_for_each(|Translation { language, payload }| {
         let message = Message { payload: payload.clone(), ..push.message.clone() };
-        check_size(&format!("texts.{language}"), push, message, wake, options)
+        let field = if language.is_empty() { "variants".to_owned() } else { format!("texts.{language}") };
+        check_size(&field, push, message, wake, options)
     })
 }
 

@@ -12,7 +12,7 @@ use cluster_proto::{AppId, PushId, campaign::PushLabel};
 
 pub use self::stages::FunnelCounts;
 use self::{stages::Stages, users::UserStages};
-use super::{labels, sets::PushSets, texts};
+use super::{labels, sets::PushSets, texts, variants};
 use crate::{
     Refusal, Tables,
     storage::{db::Read, error::StoreError},
@@ -42,6 +42,8 @@ pub enum FunnelBy {
     Language,
     /// Terminals, also by how they were reached.
     Channel,
+    /// Terminals, also by their variant.
+    Variant,
 }
 
 /// The counts of a push or campaign.
@@ -49,7 +51,7 @@ pub enum FunnelBy {
 pub struct Funnel {
     /// The counts over all pushes.
     pub total: FunnelCounts,
-    /// The counts by language or channel.
+    /// The counts by language, channel or variant.
     pub rows: BTreeMap<String, FunnelCounts>,
     /// The number of pushes.
     pub pushes: u64,
@@ -87,6 +89,7 @@ fn count(tables: &impl Read, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<
             FunnelBy::User => return users.add(tables, &push, stages),
             FunnelBy::Terminal => Vec::new(),
             FunnelBy::Channel => channels::of(tables, push.id, &stages)?,
+            FunnelBy::Variant => variants::by_name(tables, &push, &stages.audience())?,
             FunnelBy::Language => texts::by_language(tables, &push)?
                 .into_iter()
                 .map(|(language, group)| (language.unwrap_or_else(|| "default".to_owned()), group))

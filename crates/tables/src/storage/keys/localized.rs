@@ -9,7 +9,7 @@ pub(crate) fn translation(push: PushId, text: u8) -> Key {
     Builder::new(tag::TRANSLATION).u64(push.0).u8(text).done()
 }
 
-/// push → its languages and local time. Also the prefix of the next three keys.
+/// push → its languages and local time. Also the prefix of the keys up to [`stage_cursor`].
 pub(crate) fn localized(push: PushId) -> Key {
     Builder::new(tag::LOCALIZED).u64(push.0).done()
 }
@@ -27,6 +27,26 @@ pub(crate) fn released_members(push: PushId, block: u16) -> Key {
 /// (push, wave) → the wave's highest member in each block.
 pub(crate) fn last_members(push: PushId, wave: PushId) -> Key {
     Builder(localized(push)).u8(2).u64(wave.0).done()
+}
+
+/// push → its variants.
+pub(crate) fn variants(push: PushId) -> Key {
+    Builder(localized(push)).u8(3).done()
+}
+
+/// (push, variant, block) → the terminals that have this variant. Returns the prefix, without the block.
+pub(crate) fn variant_members(push: PushId, variant: u8) -> Key {
+    Builder(localized(push)).u8(4).u8(variant).done()
+}
+
+/// (push, block) → the persons for whom caps have counted the push. Returns the prefix, without the block.
+pub(crate) fn counted_persons(push: PushId) -> Key {
+    Builder(localized(push)).u8(5).done()
+}
+
+/// push → the terminal at which its unfinished stage continues.
+pub(crate) fn stage_cursor(push: PushId) -> Key {
+    Builder(localized(push)).u8(6).done()
 }
 
 /// The prefix of a push's [`wave_members`] keys.

@@ -24,6 +24,7 @@ mod profile;
 mod push;
 mod receipts;
 mod retained;
+mod sending;
 mod session;
 mod sign_in;
 mod subscription;
@@ -36,8 +37,8 @@ use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
     access::*, app::*, audience::*, category::*, cluster::*, deferred::*, enough::*, event::*, fallback::*,
-    join::*, localized::*, login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*,
-    sign_in::*, subscription::*, terminal::*, timer::*, user::*, wake::*,
+    join::*, localized::*, login::*, owed::*, profile::*, push::*, receipts::*, retained::*, sending::*,
+    session::*, sign_in::*, subscription::*, terminal::*, timer::*, user::*, wake::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -268,6 +269,8 @@ mod tag {
     pub(super) const CLICKS: u8 = 0xe0;
     pub(super) const SUCCESSOR: u8 = 0xe1;
     pub(super) const USER_RECORD: u8 = 0xe2;
+    pub(super) const SENDING: u8 = 0xe3;
+    pub(super) const CAP_EXPIRY: u8 = 0xe4;
     pub(super) const LOGGED_OUT_AT: u8 = 0xb9;
     pub(super) const RECALLED: u8 = 0xbe;
     pub(super) const RECALL: u8 = 0xbf;
@@ -397,6 +400,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::EVENT
         | tag::RECENT_DEPARTURES
         | tag::SPAN
+        | tag::CAP_EXPIRY
         | tag::BLOCK_OWED => key.get(..5),
         tag::BLOCK_OWED_BY_APP => key.get(..8),
         // One queue per terminal and lot, or per app and kind of timer.

@@ -32,6 +32,8 @@ pub(crate) struct Agreed {
     pub(crate) has_enough: bool,
     /// The same for the records of users.
     pub(crate) has_records: bool,
+    /// The same for the apps' rules for sending.
+    pub(crate) has_rules: bool,
     /// The same for quiet hours.
     pub(crate) has_quiet_hours: bool,
     /// The last push that may have been written to a connection that has ended. Later ones skip that lookup.

@@ -17,9 +17,12 @@ use crate::storage::{
 /// The entry of a terminal that has no alias, is deleted, or belongs to another app.
 pub(crate) const NO_USER: u32 = 0;
 
+/// Set in the person of a terminal without an alias. Apply depends on this.
+const WITHOUT_USER: u32 = 1 << 31;
+
 const FORMAT: u8 = 1;
 /// Terminals per row. Each change of an alias rewrites one row.
-const CHUNK_LEN: usize = 256;
+pub(crate) const CHUNK_LEN: usize = 256;
 /// The most blocks in a [`SpanCache`]: 16 million terminals, in 64 MiB.
 const CACHED_BLOCKS_MAX: usize = 256;
 
@@ -59,6 +62,37 @@ pub(super) fn set(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, user: u32) -> R
         txn.put_bytes(key, [&[FORMAT][..], chunk.as_flattened()].concat());
     }
     Ok(())
+}
+
+/// Returns each terminal with its *person*: the number of its user, or else a number that no user has.
+pub(crate) fn persons(
+    tables: &impl Read,
+    app: AppId,
+    terminals: &RoaringBitmap,
+) -> Result<Vec<(u32, u32)>, StoreError> {
+    let mut found: Vec<_> = terminals.iter().map(|no| (no, no | WITHOUT_USER)).collect();
+    for of_chunk in found.chunk_by_mut(|one, other| chunk_start(one.0) == chunk_start(other.0)) {
+        let key = chunk_key(app, of_chunk[0].0);
+        let fill = |all: &[[u8; 4]]| {
+            for (no, person) in of_chunk {
+                *person = Some(u32::from_be_bytes(all[index_in_chunk(*no)]))
+                    .filter(|it| *it != NO_USER)
+                    .unwrap_or(*person);
+            }
+        };
+        tables.show(&key, |row| entries(&key, row).map(fill))?.transpose()?;
+    }
+    Ok(found)
+}
+
+/// Returns the first of `terminals` from `from` on that lies beyond the next `rows` rows, and reduces `rows` by those used.
+pub(crate) fn first_beyond(terminals: &RoaringBitmap, from: u32, rows: &mut usize) -> Option<u32> {
+    let mut next = terminals.range(from..).next()?;
+    while *rows > 0 {
+        *rows -= 1;
+        next = terminals.range(chunk_start(next).checked_add(CHUNK_LEN as u32)?..).next()?;
+    }
+    Some(next)
 }
 
 /// The user numbers of a range of terminals.

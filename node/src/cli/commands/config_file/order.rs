@@ -10,6 +10,7 @@
 
 use api::{NEW_SECRET, STORED_SECRET, needs_new_bridge};
 use cluster_grpc::admin::{self, AppConfiguration, Configuration, set_wake_service_request::Account};
+use cluster_proto::sending::TOTALS_RETENTION_DEFAULT_MS;
 use cluster_proto::{receipts::Feed, wake::Service};
 
 use super::{
@@ -137,11 +138,13 @@ fn app_settings(old: Option<&AppConfiguration>, app: &AppConfiguration) -> Optio
             default_wake: new.default_wake,
             default_time_zone: new.default_time_zone,
             quiet_hours: new.quiet_hours,
+            sending: new.sending,
             rules: app.rules.clone(),
         }));
     };
     let old = old.settings.clone().unwrap_or_default();
     let (was, is) = (old.quotas.unwrap_or_default(), new.quotas.unwrap_or_default());
+    let (had, has) = (old.sending.clone().unwrap_or_default(), new.sending.clone().unwrap_or_default());
     let word = |old: i32, new: i32, default: i32| {
         changed(old, new).map_or(0, |new| if new == 0 { default } else { new })
     };
@@ -167,6 +170,14 @@ fn app_settings(old: Option<&AppConfiguration>, app: &AppConfiguration) -> Optio
             default_wake: word(old.default_wake, new.default_wake, admin::DefaultWake::Off.into()),
             default_time_zone: set_or_reset(old.default_time_zone, new.default_time_zone),
             quiet_hours: set_or_reset(old.quiet_hours, new.quiet_hours),
+            sending: Some(admin::SendingRules {
+                categories: set_or_reset(had.categories, has.categories),
+                require_category: set_or_reset(had.require_category, has.require_category),
+                caps: set_or_reset(had.caps, has.caps),
+                fallback_per: word(had.fallback_per, has.fallback_per, admin::FallbackPer::Terminal.into()),
+                totals_retention_ms: changed(had.totals_retention_ms, has.totals_retention_ms)
+                    .map(|ms| ms.unwrap_or(TOTALS_RETENTION_DEFAULT_MS)),
+            }),
         })
     })
 }

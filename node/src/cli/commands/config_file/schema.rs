@@ -172,6 +172,8 @@ const DENIED_PUBLISH: &[(&str, i32)] =
     &[("disconnect", admin::DeniedPublish::Disconnect as i32), ("drop", admin::DeniedPublish::Drop as i32)];
 const WHEN_FULL: &[(&str, i32)] =
     &[("drop", admin::WhenFull::Drop as i32), ("wait", admin::WhenFull::Wait as i32)];
+const FALLBACK_PER: &[(&str, i32)] =
+    &[("terminal", admin::FallbackPer::Terminal as i32), ("user", admin::FallbackPer::User as i32)];
 const DEFAULT_WAKE: &[(&str, i32)] =
     &[("off", admin::DefaultWake::Off as i32), ("on", admin::DefaultWake::On as i32)];
 
@@ -188,7 +190,10 @@ impl Fields for admin::AppConfiguration {
             alias_change,
             default_time_zone,
             quiet_hours,
+            sending,
         } = self.settings.get_or_insert_default();
+        let admin::SendingRules { categories, require_category, caps, fallback_per, totals_retention_ms } =
+            sending.get_or_insert_default();
         let admin::Quotas { terminals, connections, pushes_per_s, pushes_burst, stored_bytes, subscriptions } =
             quotas.get_or_insert_default();
         vec![
@@ -199,6 +204,11 @@ impl Fields for admin::AppConfiguration {
             ("default_wake", Slot::Word(default_wake, DEFAULT_WAKE)),
             ("default_time_zone", Slot::OptionalText(default_time_zone)),
             ("quiet_hours", Slot::OptionalText(quiet_hours)),
+            ("categories", Slot::OptionalText(categories)),
+            ("require_category", Slot::OptionalFlag(require_category)),
+            ("caps", Slot::OptionalText(caps)),
+            ("fallback_per", Slot::Word(fallback_per, FALLBACK_PER)),
+            ("totals_retention", Slot::Number(totals_retention_ms, Unit::Milliseconds)),
             ("quotas.terminals", Slot::Number(terminals, Unit::Count)),
             ("quotas.connections", Slot::Number(connections, Unit::Count)),
             ("quotas.pushes_per_s", Slot::Number(pushes_per_s, Unit::Count)),

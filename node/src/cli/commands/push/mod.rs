@@ -94,18 +94,19 @@ async fn dry_run(args: PushOptions, client: &mut Client, out: &mut Out) -> Resul
         refuse_unknown: args.refuse_unknown,
         skip_unknown: args.skip_unknown,
     };
-    let admin::DryRunResponse { audience, sample, unknown, opted_out, warnings } =
+    let admin::DryRunResponse { audience, sample, unknown, opted_out, warnings, capped, caps } =
         client.call(request, rpc!(pushes.dry_run)).await?;
     warn(&warnings);
     out.result(
-        &json!({ "audience": audience, "sample": sample, "unknown": unknown, "opted_out": opted_out }),
+        &json!({ "audience": audience, "sample": sample, "unknown": unknown, "opted_out": opted_out, "capped": capped }),
         || {
             let s = if audience == 1 { "" } else { "s" };
             let named: String = sample.iter().map(|id| format!("\n  {id}")).collect();
             let more = if audience > sample.len() as u64 { "\n  …" } else { "" };
             let out = if opted_out > 0 { format!("\nopted out: {opted_out} of them") } else { String::new() };
+            let caps = if caps.is_empty() { caps } else { format!("\ncapped by {caps}: {capped} of them") };
             format!(
-                "dry run: the push would go to {audience} terminal{s}{named}{more}{out}{}",
+                "dry run: the push would go to {audience} terminal{s}{named}{more}{out}{caps}{}",
                 left_out(&unknown)
             )
         },

@@ -18,7 +18,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
     platform::{self, Action, Interruption},
-    texts::Texts,
+    texts::{Texts, Variants},
 };
 use crate::{
     cli::{
@@ -107,6 +107,12 @@ pub(super) struct PushOptions {
     /// A terminal gets the text for its language (`pt-BR`, then `pt`), or else the push's own title or payload.
     #[arg(long, value_name = "JSON|FILE", value_parser = Texts::parse)]
     texts: Option<Texts>,
+    /// Split the users among variants, as JSON or in a file: `[{"name": "a"}, {"name": "b", "text": {"title": "Hi"}}]`
+    ///
+    /// A variant has a name, and may have a percent, a text and its texts, written as for --texts. Without a text, it has
+    /// the push's own. With "holdout": true, its users get nothing.
+    #[arg(long, value_name = "JSON|FILE", value_parser = Variants::parse)]
+    variants: Option<Variants>,
     /// Wake the terminals that lack the push, through Web Push, FCM or APNs; each --wake-… option implies this
     #[arg(long)]
     #[serde(default)]
@@ -338,6 +344,7 @@ impl PushOptions {
             idempotency_key: self.idempotency_key.unwrap_or_else(random_key),
             text: String::new(),
             texts: self.texts.unwrap_or_default().0,
+            variants: self.variants.unwrap_or_default().0.into_iter().map(Into::into).collect(),
             published: false,
         })
     }

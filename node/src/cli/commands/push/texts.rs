@@ -1,11 +1,11 @@
-//! Reads the translations of a push, from `--texts` or from a batch line.
+//! Reads the translations and variants of a push, from their options or from a batch line.
 
 use std::{collections::BTreeMap, fmt, path::Path};
 
 use cluster_grpc::admin;
 use serde::{
     Deserialize, Deserializer,
-    de::{Error as _, MapAccess, Visitor},
+    de::{DeserializeOwned, Error as _, MapAccess, Visitor},
 };
 use serde_json::Value;
 
@@ -30,11 +30,47 @@ struct Notification {
 impl Texts {
     /// Parses a JSON object, or the file with this name.
     pub(super) fn parse(argument: &str) -> Result<Self, String> {
-        if argument.trim_start().starts_with('{') {
-            return files::json(argument);
-        }
-        files::json(&files::read_text(Path::new(argument)).map_err(|error| error.to_string())?)
+        json_or_file(argument)
     }
+}
+
+/// The variants of a push.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(super) struct Variants(pub(super) Vec<Variant>);
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "an object with a name")]
+pub(super) struct Variant {
+    name: String,
+    percent: u32,
+    #[serde(deserialize_with = "read_text")]
+    text: Option<admin::Text>,
+    texts: Texts,
+    holdout: bool,
+}
+
+impl Variants {
+    /// Parses a JSON array, or the file with this name.
+    pub(super) fn parse(argument: &str) -> Result<Self, String> {
+        json_or_file(argument)
+    }
+}
+
+impl From<Variant> for admin::Variant {
+    fn from(Variant { name, percent, text, texts, holdout }: Variant) -> Self {
+        Self { name, percent, text, texts: texts.0, holdout }
+    }
+}
+
+fn read_text<'de, D: Deserializer<'de>>(json: D) -> Result<Option<admin::Text>, D::Error> {
+    text(Value::deserialize(json)?).map(Some).map_err(D::Error::custom)
+}
+
+fn json_or_file<T: DeserializeOwned>(argument: &str) -> Result<T, String> {
+    if argument.trim_start().starts_with(['{', '[']) {
+        return files::json(argument);
+    }
+    files::json(&files::read_text(Path::new(argument)).map_err(|error| error.to_string())?)
 }
 
 impl<'de> Deserialize<'de> for Texts {

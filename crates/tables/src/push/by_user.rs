@@ -1,0 +1,82 @@
+//! Decides what depends on the user when a push is released: the variant, and whether a frequency cap stops the push.
+//!
+//! That reads the user of each terminal, so a large audience is released in steps.
+
+use cluster_proto::{DropReason, State, TerminalNo, rows::AudienceRow, sending::Cap, variant::VariantsRow};
+use roaring::RoaringBitmap;
+
+use super::{broad, caps, sets::PushSets, variants};
+use crate::{
+    app::rules,
+    storage::{db::Read as _, error::StoreError, txn::Txn},
+    terminal::{categories, users::column},
+};
+
+/// A step spends this part of an entry's budget on reading users. Apply depends on this.
+const BUDGET_PART: u32 = 8;
+
+/// The variants of a push, and the current caps of its category.
+#[derive(Debug)]
+pub(super) struct ByUser {
+    pub(super) variants: VariantsRow,
+    caps: Vec<Cap>,
+}
+
+impl ByUser {
+    pub(super) fn of(txn: &Txn<'_>, push: &PushSets) -> Result<Self, StoreError> {
+        let category = if txn.agreed.has_rules { categories::of_push(txn, push.id)? } else { None };
+        Ok(Self {
+            variants: variants::of(txn, push)?,
+            caps: rules::caps(txn, push.row.app, category.as_deref())?,
+        })
+    }
+
+    /// Returns how many rows of users a step may read, or `None` if the push needs none.
+    pub(super) fn rows_per_step(&self, txn: &Txn<'_>) -> Option<usize> {
+        let is_used = !self.variants.0.is_empty() || !self.caps.is_empty();
+        is_used.then(|| txn.agreed.step_rows.div_ceil(BUDGET_PART) as usize)
+    }
+
+    /// Returns the first pending terminal for which a step that begins at `from` has no room.
+    pub(super) fn first_beyond_step(
+        &self,
+        txn: &Txn<'_>,
+        push: &PushSets,
+        from: u32,
+    ) -> Result<Option<u32>, StoreError> {
+        let (Some(mut rows), AudienceRow::Broad(_)) = (self.rows_per_step(txn), &push.row.audience) else {
+            return Ok(None);
+        };
+        for block in
+            broad::blocks(txn, push.id)?.into_iter().filter(|block| *block >= TerminalNo(from).block())
+        {
+            if let Some(no) = column::first_beyond(&txn.block(push.id, block)?.pending, from, &mut rows) {
+                return Ok(Some(no));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Gives the terminals of a wave their variants, drops those that get nothing, and returns the others.
+    pub(super) fn pass(
+        &self,
+        txn: &mut Txn<'_>,
+        push: &mut PushSets,
+        mut pending: RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        if self.rows_per_step(txn).is_none() {
+            return Ok(pending);
+        }
+        let mut persons = column::persons(txn, push.row.app, &pending)?;
+        let held_out = variants::assign(txn, push.id, &self.variants, &persons)?;
+        persons.retain(|(no, _)| !self.caps.is_empty() && !held_out.contains(*no));
+        let capped = caps::admit(txn, (push.row.app, push.id), &self.caps, &persons)?;
+        for (dropped, reason) in [(held_out, DropReason::HeldOut), (capped, DropReason::Capped)] {
+            if !dropped.is_empty() {
+                push.settle(txn, &dropped, State::Dropped(reason))?;
+                pending -= dropped;
+            }
+        }
+        Ok(pending)
+    }
+}

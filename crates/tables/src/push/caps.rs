@@ -1,0 +1,171 @@
+//! Counts the pushes that are released to each [person](column::persons) under the frequency caps of their categories.
+//!
+//! A cap of N gives each person N *places*. A push takes a free one, which becomes free again after the cap's period.
+//! Each place is a set of persons, so a push to millions changes few rows.
+
+use cluster_proto::{AppId, PushId, TerminalSet, sending::Cap};
+use roaring::RoaringBitmap;
+
+use crate::{
+    Applied, Tables,
+    storage::{
+        blocks::by_block,
+        db::Read,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value::decode_set,
+    },
+    terminal::users::column,
+};
+
+/// The times at which places become free are rounded up to this part of their period, and at least to a second. Apply
+/// depends on this.
+const TIMES_PER_PERIOD: u64 = 1_440;
+
+impl Tables {
+    /// Returns those of `terminals` whose users have reached one of these caps.
+    pub fn capped(&self, app: AppId, caps: &[Cap], terminals: &TerminalSet) -> TerminalSet {
+        if caps.is_empty() {
+            return TerminalSet::new();
+        }
+        let capped = self.ask_snapshot(|tables| {
+            let mut capped = RoaringBitmap::new();
+            for (_, part) in by_block(&terminals.bitmap()) {
+                let persons = column::persons(tables, app, &part)?;
+                let mut full = RoaringBitmap::new();
+                for (block, some) in by_block(&distinct(&persons)) {
+                    full |= at_any_cap(tables, app, caps, block, &some)?;
+                }
+                capped |= terminals_of(&persons, &full);
+            }
+            Ok(capped)
+        });
+        capped.into()
+    }
+
+    /// Returns the app with the place that has been due to become free the longest at `now_ms`, and that time.
+    pub fn caps_due(&self, now_ms: u64) -> Option<(u64, AppId)> {
+        self.ask(|view| {
+            let all =
+                if view.agreed.has_rules { view.keys(&keys::has_rules(), usize::MAX)? } else { Vec::new() };
+            let mut firsts = Vec::new();
+            for app in all.iter().filter_map(|key| keys::app_of_rules(key)) {
+                let first = due(view, app, now_ms, 1)?.pop();
+                firsts.extend(
+                    first.and_then(|(key, _)| keys::cap_expiry_of(&key)).map(|(at_ms, _)| (at_ms, app)),
+                );
+            }
+            Ok(firsts.into_iter().min())
+        })
+    }
+}
+
+/// Counts a push for the persons of some terminals, unless an earlier wave has. Returns the terminals that are capped.
+pub(crate) fn admit(
+    txn: &mut Txn<'_>,
+    (app, push): (AppId, PushId),
+    caps: &[Cap],
+    persons: &[(u32, u32)],
+) -> Result<RoaringBitmap, StoreError> {
+    let mut full = RoaringBitmap::new();
+    for (block, mut new) in by_block(&distinct(persons)) {
+        let counted = keys::in_block(keys::counted_persons(push), block);
+        new -= txn.show(&counted, |bytes| decode_set(&counted, bytes))?.transpose()?.unwrap_or_default();
+        full |= at_any_cap(txn, app, caps, block, &new)?;
+        new -= &full;
+        if !new.is_empty() {
+            caps.iter().try_for_each(|cap| take_places(txn, app, cap, block, new.clone()))?;
+            *txn.set_mut(counted)? |= new;
+        }
+    }
+    Ok(terminals_of(persons, &full))
+}
+
+/// Applies [`cluster_proto::user::UserChange::ExpireCaps`].
+pub(crate) fn expire(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied, StoreError> {
+    for (key, persons) in due(txn, app, txn.now_ms(), limit as usize)? {
+        let (_, place) =
+            keys::cap_expiry_of(&key).ok_or_else(|| StoreError::damaged("expiry of a cap", &key))?;
+        *txn.set_mut(place)? -= persons;
+        txn.delete(key);
+    }
+    Ok(Applied::Done)
+}
+
+fn due(
+    tables: &impl Read,
+    app: AppId,
+    now_ms: u64,
+    limit: usize,
+) -> Result<Vec<(Key, RoaringBitmap)>, StoreError> {
+    let mut found = Vec::new();
+    let end = keys::cap_expiry(app, now_ms.saturating_add(1), &[]);
+    tables.scan(&keys::cap_expiries(app), end, &mut |key, bytes| {
+        found.push((Key::from(key), decode_set(key, bytes)?));
+        Ok(found.len() < limit)
+    })?;
+    Ok(found)
+}
+
+/// Returns those of a block's `persons` who have taken as many places as one of the caps allows. That includes the
+/// places of a cap that was higher before.
+fn at_any_cap(
+    tables: &impl Read,
+    app: AppId,
+    caps: &[Cap],
+    block: u16,
+    persons: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut full = RoaringBitmap::new();
+    for cap in caps.iter().filter(|_| !persons.is_empty()) {
+        // The set at index n has the persons with at least n places.
+        let mut at_least = vec![RoaringBitmap::new(); usize::from(cap.count) + 1];
+        at_least[0] = persons.clone();
+        tables.scan_prefix(&keys::cap_places(app, cap, block), &mut |key, bytes| {
+            let taken = decode_set(key, bytes)?;
+            for n in (1..at_least.len()).rev() {
+                let more = &at_least[n - 1] & &taken;
+                at_least[n] |= more;
+            }
+            Ok(true)
+        })?;
+        full |= at_least.pop().unwrap_or_default();
+    }
+    Ok(full)
+}
+
+fn take_places(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    cap: &Cap,
+    block: u16,
+    mut persons: RoaringBitmap,
+) -> Result<(), StoreError> {
+    let period_ms = u64::from(cap.period_s) * 1_000;
+    let free_ms = (txn.now_ms() + period_ms).next_multiple_of((period_ms / TIMES_PER_PERIOD).max(1_000));
+    for place in 0..cap.count {
+        if persons.is_empty() {
+            break;
+        }
+        let key = keys::cap_place(app, cap, block, place);
+        let taken = txn.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+        let taking = &persons - &taken;
+        persons &= taken;
+        if !taking.is_empty() {
+            *txn.set_mut(keys::cap_expiry(app, free_ms, &key))? |= &taking;
+            *txn.set_mut(key)? |= taking;
+        }
+    }
+    Ok(())
+}
+
+fn distinct(persons: &[(u32, u32)]) -> RoaringBitmap {
+    let mut all: Vec<_> = persons.iter().map(|(_, person)| *person).collect();
+    all.sort_unstable();
+    all.into_iter().collect()
+}
+
+fn terminals_of(persons: &[(u32, u32)], some: &RoaringBitmap) -> RoaringBitmap {
+    persons.iter().filter(|(_, person)| some.contains(*person)).map(|(no, _)| *no).collect()
+}

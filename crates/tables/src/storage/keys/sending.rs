@@ -1,0 +1,53 @@
+//! Keys for an app's rules for sending, and for what its frequency caps have counted.
+
+use cluster_proto::{AppId, sending::Cap};
+
+use super::{Builder, Key, tag};
+
+/// Exists once any app has had rules. Also the prefix of [`rules`].
+pub(crate) fn has_rules() -> Key {
+    Builder::new(tag::SENDING).u8(0).done()
+}
+
+/// app → its rules.
+pub(crate) fn rules(app: AppId) -> Key {
+    Builder(has_rules()).u32(app.0).done()
+}
+
+/// Returns the app in a [`rules`] key.
+pub(crate) fn app_of_rules(key: &[u8]) -> Option<AppId> {
+    super::app_of(key.get(1..)?)
+}
+
+/// The prefix of an app's [`cap_place`] keys.
+pub(crate) fn cap_places_of(app: AppId) -> Key {
+    Builder::new(tag::SENDING).u8(1).u32(app.0).done()
+}
+
+/// The prefix of a cap's [`cap_place`] keys in one block of persons.
+pub(crate) fn cap_places(app: AppId, cap: &Cap, block: u16) -> Key {
+    Builder(cap_places_of(app)).text(&cap.category).u32(cap.period_s).u16(block).done()
+}
+
+/// (app, category, period, block, place) → the persons for whom a push has taken this place.
+pub(crate) fn cap_place(app: AppId, cap: &Cap, block: u16, place: u8) -> Key {
+    Builder(cap_places(app, cap, block)).u8(place).done()
+}
+
+/// The prefix of an app's [`cap_expiry`] keys.
+pub(crate) fn cap_expiries(app: AppId) -> Key {
+    Builder::new(tag::CAP_EXPIRY).u32(app.0).done()
+}
+
+/// (app, time, [`cap_place`] key) → the persons whose place becomes free then.
+pub(crate) fn cap_expiry(app: AppId, at_ms: u64, place: &[u8]) -> Key {
+    let mut key = Builder(cap_expiries(app)).u64(at_ms).done();
+    key.extend(place);
+    key
+}
+
+/// Returns the time and the [`cap_place`] key in a [`cap_expiry`] key.
+pub(crate) fn cap_expiry_of(key: &[u8]) -> Option<(u64, Key)> {
+    let (time, place) = key.get(5..)?.split_first_chunk()?;
+    Some((u64::from_be_bytes(*time), Key::from(place)))
+}
