@@ -62,8 +62,20 @@ pub struct Message {
     /// Carillon's own limit applies, and the message is sent without a Message Expiry Interval (MQTT 5, section
     /// 3.3.2.3.3).
     pub tells_expiry: bool,
-    /// The terminal that published the message, for No Local ([MQTT-3.8.3-3]).
+    /// The terminal that published the message, for No Local ([MQTT-3.8.3-3]), or [`Self::TEMPLATE`].
     pub publisher: Option<TerminalNo>,
+}
+
+impl Message {
+    /// The `publisher` of an identity message whose payload is a template. No terminal has this number. Needs
+    /// [`crate::Level::V0_4`].
+    pub const TEMPLATE: Option<TerminalNo> = Some(TerminalNo(0));
+
+    /// Returns whether the payload must be filled with a terminal's tags before it is delivered.
+    #[inline]
+    pub fn is_template(&self) -> bool {
+        self.publisher == Self::TEMPLATE && self.kind == PushKind::Identity
+    }
 }
 
 /// The message that is published for a terminal when its connection is lost or its session ends (MQTT 5, section

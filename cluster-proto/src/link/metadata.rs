@@ -20,6 +20,8 @@ pub enum Lookup {
     /// Compares what terminals report with their profiles, and commits what differs. An edge has one of these under way
     /// at a time, with at most [`LOOKUP_IDS_MAX`] reports.
     Profiles(crate::AppId, Vec<(TerminalNo, crate::profile::ProfileChange)>),
+    /// The tags of each terminal that the template of a push or wave uses. Needs [`crate::Level::V0_4`].
+    Values(Vec<(TerminalNo, PushId)>),
 }
 
 /// The response to a [`Lookup`]. It travels among the deliveries, so a recall never overtakes older metadata.
@@ -41,6 +43,8 @@ pub enum LookupReply {
         /// Each recall with this edge's terminals to which the push had been released.
         recalls: Vec<(Recall, TerminalSet)>,
     },
+    /// The keys and values for each item of the request, in the same order.
+    Values(Vec<Vec<(String, String)>>),
 }
 
 /// What a terminal may learn about a push besides its message. Times are in milliseconds since the Unix epoch.

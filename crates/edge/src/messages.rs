@@ -72,6 +72,8 @@ pub(crate) enum ToShard {
     Metadata(PushId, Option<PushMetadata>),
     /// The response to [`ToHub::ReportProfile`].
     ProfileStored(ConnId, RequestNo, PublishResult),
+    /// The response to [`ToHub::FetchValues`].
+    Values(ConnId, PushId, Vec<(String, String)>),
     /// The response to [`ToHub::CheckShown`].
     ShownChecked(ConnId, Option<RequestNo>, Result<Vec<Recall>, RefuseReason>),
     /// A push to these terminals is recalled. The hub does not repeat this, so it counts even without a lease.
@@ -367,6 +369,8 @@ pub(crate) enum ToHub {
     FetchPayload { shard: u16, push: PushId },
     /// Sessions of this shard wait for the metadata of a push.
     FetchMetadata { shard: u16, push: PushId },
+    /// A session waits for its values of a template.
+    FetchValues(ValuesRequest),
     /// A terminal asks which of its pushes are recalled.
     CheckShown(Box<ShownList>),
     /// Store a terminal's language or time zone.
@@ -383,6 +387,15 @@ pub(crate) enum ToHub {
     LeaseMissed(LinkNo),
     /// Every connection is closed: the answer to [`ToShard::Drain`] and [`ToShard::CloseAll`].
     AllClosed,
+}
+
+/// A template at the front of a session's queue.
+#[derive(Debug)]
+pub(crate) struct ValuesRequest {
+    pub(crate) conn: ConnId,
+    pub(crate) app: AppId,
+    pub(crate) no: TerminalNo,
+    pub(crate) push: PushId,
 }
 
 /// A PUBLISH to `$carillon/shown`.

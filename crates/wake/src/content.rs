@@ -7,7 +7,11 @@ use cluster_proto::{
     wake::{Address, Form, NOTIFICATION_TYPE, NativeApp, Overrides, WakeContent, WakeOptions},
 };
 
-use crate::{Envelope, texts::Texts};
+use crate::{
+    Envelope,
+    template::{self, Template},
+    texts::Texts,
+};
 
 /// A message, and how it is sent.
 #[derive(Debug)]
@@ -32,6 +36,35 @@ impl Content {
     #[must_use]
     pub fn with(self, overrides: Overrides, category: Option<String>) -> Self {
         Self { overrides, category, ..self }
+    }
+
+    /// Returns the content of a template for one terminal.
+    ///
+    /// If the filled text is too large for a wake, a sealed one becomes a signal, after which the library fetches the text.
+    /// Any other gets the template's defaults, or is `None` if a variable has none.
+    pub fn filled(&self, tags: &[(String, String)], address: &Address) -> Option<Self> {
+        let with = |tags: &[(String, String)], form| {
+            let message = Arc::new(template::fill(&self.envelope.message, tags));
+            let content = Self::new(
+                Envelope { message, ..self.envelope.clone() },
+                WakeOptions { form, ..self.options.clone() },
+            );
+            content.with(self.overrides.clone(), self.category.clone())
+        };
+        let (form, unfilled) = (self.options.form, &self.envelope.message.payload);
+        let filled = with(tags, form);
+        // The template itself is known to fit.
+        if filled.envelope.message.payload.len() <= unfilled.len()
+            || filled.envelope.check_size(&self.options, &self.overrides).is_ok()
+        {
+            return Some(filled);
+        }
+        if form == Form::Sealed && !address.is_native() {
+            return Some(with(tags, Form::Signal));
+        }
+        let has_defaults =
+            Template::parse(unfilled).ok()?.keys().into_values().all(|has_default| has_default);
+        has_defaults.then(|| with(&[], form))
     }
 
     /// Returns whether the wake for an address contains the message, and not only a signal.

@@ -23,6 +23,7 @@ pub mod notification;
 pub mod overrides;
 pub mod schedule;
 mod service;
+pub mod template;
 mod texts;
 mod transport;
 

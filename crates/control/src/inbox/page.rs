@@ -99,7 +99,10 @@ impl Reader<'_> {
                     expires_at_ms: self.tables.true_ms(push.expires_at_ms),
                     urgent,
                     collapse_key: push.options.collapse_key,
-                    message: Arc::unwrap_or_clone(push.message),
+                    message: match push.message.is_template() {
+                        true => wake::template::fill(&push.message, &self.tables.tags_of(no)),
+                        false => Arc::unwrap_or_clone(push.message),
+                    },
                 });
             }
         }

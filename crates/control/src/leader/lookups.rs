@@ -1,4 +1,4 @@
-//! Serves what edges look up for MQTT clients that ask for metadata and recalls.
+//! Serves what edges look up for MQTT clients: the values of templates, and the metadata and recalls that they ask for.
 //!
 //! Responses are sent in the order in which they were read. So either a push's metadata says that it is recalled, or the
 //! recall reaches the edge afterwards. Metadata travels with deliveries only once the edge has asked for recalls, and only
@@ -11,6 +11,7 @@ use cluster_proto::{
     link::{Deliver, Lookup, LookupReply, PushMetadata, Recall},
 };
 use tables::Tables;
+use wake::template::Template;
 
 use super::{context::Context, event::LinkId, roster::Roster};
 
@@ -36,6 +37,7 @@ impl Lookups {
                 };
                 LookupReply::Shown(lists.into_iter().map(recalled).collect())
             }
+            Lookup::Values(all) => LookupReply::Values(template_values(tables, &all)),
             Lookup::Profiles(app, reports) => return super::profiles::record(cx, link, app, reports),
             Lookup::Recalls(None) => {
                 LookupReply::Recalls { upto: tables.applied().commands, recalls: Vec::new() }
@@ -63,6 +65,23 @@ impl Lookups {
             cx.out.deliver(link, Deliver::Lookup(page_for(roster, link, upto, &recalls)));
         }
     }
+}
+
+/// Returns the tags that each terminal's template uses, with one value for a key.
+fn template_values(tables: &Tables, all: &[(TerminalNo, PushId)]) -> Vec<Vec<(String, String)>> {
+    let keys_of = |push| -> Option<Vec<String>> {
+        let message = tables.push(push)?.message;
+        Some(Template::parse(&message.payload).ok()?.keys().into_keys().map(str::to_owned).collect())
+    };
+    let mut by_push = BTreeMap::new();
+    let values = |&(no, push): &(TerminalNo, PushId)| {
+        let keys = by_push.entry(push).or_insert_with(|| keys_of(push).unwrap_or_default());
+        let mut tags = tables.tags_of(no);
+        tags.retain(|(key, value)| keys.contains(key) && !value.is_empty());
+        tags.dedup_by(|later, earlier| later.0 == earlier.0);
+        tags
+    };
+    all.iter().map(values).collect()
 }
 
 /// Returns the frame that precedes a delivery of these pushes, whose ids must ascend. The edge looks up what it lacks.

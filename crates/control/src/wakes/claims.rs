@@ -1,6 +1,6 @@
 //! Turns the schedule's batches into claims, and committed claims into wakes.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     PushId, TerminalNo, TerminalSet,
@@ -19,6 +19,8 @@ const COLLAPSE_RETRY_MS: u64 = 100;
 pub(super) struct Claim {
     batch: Batch,
     content: Arc<Content>,
+    /// What each terminal gets instead, if `content` is a template.
+    filled: BTreeMap<TerminalNo, Arc<Content>>,
     collapse_key: Option<Arc<str>>,
     with_message: TerminalSet,
     /// The highest version among the addresses. One that is registered later may belong to the next user.
@@ -56,15 +58,21 @@ impl WakeSender {
             self.schedule.postpone(&mut batch, quiet.into_bitmap(), 0);
         }
         let (mut with_message, mut unfit) = (TerminalSet::new(), RoaringBitmap::new());
-        let mut newest_address = 0;
+        let (mut newest_address, mut filled) = (0, BTreeMap::new());
         for (no, row) in self.tables.wake_addresses(self.app, batch.terminals.iter().map(TerminalNo)) {
             newest_address = newest_address.max(row.version);
-            if !content.is_fit_for(&row.address) {
+            let own = match content.envelope.message.is_template() {
+                true => content
+                    .filled(&self.tables.tags_of(no), &row.address)
+                    .map(|own| &**filled.entry(no).or_insert(Arc::new(own))),
+                false => Some(&*content),
+            };
+            if own.is_none_or(|own| !own.is_fit_for(&row.address)) {
                 unfit.insert(no.0);
                 self.results.mark(batch.job.id, no, Mark::Unwakeable(Unwakeable::MessageRejected));
             } else if let Some(until_ms) = self.waits_until(no, &row, collapse_key.as_ref()) {
                 self.schedule.postpone(&mut batch, [no.0].into(), until_ms);
-            } else if content.has_message_for(&row.address) {
+            } else if own.is_some_and(|own| own.has_message_for(&row.address)) {
                 with_message.insert(no);
             }
         }
@@ -73,19 +81,21 @@ impl WakeSender {
             batch.terminals -= unfit;
         }
         if !batch.terminals.is_empty() {
-            self.claims.push(Claim { batch, content, collapse_key, with_message, newest_address });
+            self.claims.push(Claim { batch, content, filled, collapse_key, with_message, newest_address });
         }
     }
 
     /// Reads the addresses again, so that a logout or revocation that precedes the claim in the log stops the wake.
     fn wakes(&mut self, claim: &Claim, claimed: &TerminalSet) -> Vec<Wake> {
-        let Claim { batch, content, collapse_key, newest_address, .. } = claim;
+        let Claim { batch, content, filled, collapse_key, newest_address, .. } = claim;
         let mut unsent = claimed.clone();
         let quiet = self.quiet_among(batch.job, claimed);
         let mut wakes = Vec::new();
         for (no, row) in self.tables.wake_addresses(self.app, claimed.iter()) {
             let Ok(account) = self.account_for(&row) else { continue };
-            let is_as_claimed = row.version <= *newest_address
+            let content = filled.get(&no).unwrap_or(content);
+            let is_as_claimed = !content.envelope.message.is_template()
+                && row.version <= *newest_address
                 && wake::destination(&row.address.target) == *batch.destination;
             if !is_as_claimed
                 || quiet.contains(no)

@@ -75,6 +75,11 @@ impl Outgoing {
         Self::with(self.0.message.clone(), self.0.stamp.clone(), self.0.has_metadata)
     }
 
+    /// Returns a template's message for a terminal with these tags.
+    pub(crate) fn filled(&self, tags: &[(String, String)]) -> Self {
+        Self::with(wake::template::fill(&self.0.message, tags), self.0.stamp.clone(), self.0.has_metadata)
+    }
+
     pub(crate) fn stamp(&self) -> Option<&Stamp> {
         self.0.stamp.as_ref()
     }

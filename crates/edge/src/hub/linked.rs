@@ -305,6 +305,7 @@ impl Linked {
                 }
             }
             ToHub::FetchMetadata { shard, push } => self.lookups.fetch_metadata(shard, push),
+            ToHub::FetchValues(request) => self.lookups.values.add(request),
             ToHub::ReportProfile(report) => self.lookups.profiles.add(cx, &self.link, *report),
             ToHub::CheckShown(list) => self.lookups.check_shown(cx, *list),
             ToHub::FilterAdded(app, filter, used_for) => self.filters.add(app, filter, used_for),

@@ -81,6 +81,7 @@ impl<T: Transport> Shard<T> {
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
             Action::FetchPayload(push) => self.fetch_payload(slot, push),
             Action::FetchMetadata(push) => self.fetch_metadata(slot, push),
+            Action::FetchValues(push) => self.fetch_values(slot, push),
             Action::ReportProfile { request, change } => self.report_profile(slot, request, *change),
             Action::CheckShown { request, pushes } => self.check_shown(slot, request, pushes),
             Action::PublishDenied { topic } => self.publish_denied(slot, &topic),

@@ -52,6 +52,7 @@ impl<T: Transport> Shard<T> {
             ToShard::Withdrawn(push, targets) => self.withdraw(push, &targets),
             ToShard::Payload(push, message) => self.payload(push, message),
             ToShard::Metadata(push, metadata) => self.metadata_fetched(push, metadata.as_ref()),
+            ToShard::Values(conn, push, tags) => self.values_fetched(conn, push, &tags),
             ToShard::ProfileStored(conn, request, result) => self.profile_stored(conn, request, result),
             ToShard::ShownChecked(conn, request, result) => self.shown_checked(conn, request, result),
             ToShard::Recalled(recall, targets) => self.recalled(recall, &targets),

@@ -1,5 +1,5 @@
 //! Looks up the metadata that has not arrived with a push. Sessions that wait together share one lookup and one copy of
-//! the message.
+//! the message. Also looks up each terminal's values for a template.
 
 use cluster_proto::{
     PushId,
@@ -7,7 +7,11 @@ use cluster_proto::{
 };
 
 use super::{Shard, Transport};
-use crate::{codec::Outgoing, messages::ToHub, metadata::described_copy};
+use crate::{
+    codec::Outgoing,
+    messages::{ConnId, ToHub, ValuesRequest},
+    metadata::described_copy,
+};
 
 impl<T: Transport> Shard<T> {
     pub(super) fn wants_metadata(&self, slot: u32) -> bool {
@@ -20,6 +24,20 @@ impl<T: Transport> Shard<T> {
         waiting.push(conn);
         if waiting.len() == 1 {
             self.tell_hub(ToHub::FetchMetadata { shard: self.index, push });
+        }
+    }
+
+    pub(super) fn fetch_values(&mut self, slot: u32, push: PushId) {
+        if let Some(no) = self.no_of(slot) {
+            self.ask(slot, |conn, app, _| ToHub::FetchValues(ValuesRequest { conn, app, no, push }));
+        }
+    }
+
+    pub(super) fn values_fetched(&mut self, conn: ConnId, push: PushId, tags: &[(String, String)]) {
+        if self.connection(conn.slot, conn.serial).is_some() {
+            self.with_session(conn.slot, |session, at, out| {
+                session.handle_values(at, push, |template| template.filled(tags), out)
+            });
         }
     }
 

@@ -82,6 +82,8 @@ pub enum Action<M> {
     FetchPayload(PushId),
     /// Fetch the metadata of a queued push, then call `handle_metadata`.
     FetchMetadata(PushId),
+    /// Fetch the terminal's values for a queued template, then call `handle_values`.
+    FetchValues(PushId),
     /// Find out which of these pushes are recalled, then call `handle_recalls`, and `handle_published` if there is a
     /// request.
     CheckShown {

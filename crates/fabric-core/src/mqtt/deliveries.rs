@@ -76,6 +76,8 @@ pub(super) enum Metadata {
     /// The metadata is requested once the message has arrived.
     Missing,
     Requested,
+    /// The message is a template that needs no more metadata, and its values are requested.
+    AwaitsValues,
 }
 
 /// The source of a queue entry.

@@ -6,7 +6,7 @@
 use cluster_proto::{
     AppId, TerminalNo,
     profile::{Profile, ProfileChange},
-    rows::Attributes,
+    rows::{Attributes, TerminalRow},
     user::{OverlayRow, UserRecord},
 };
 
@@ -17,6 +17,12 @@ use crate::{
 };
 
 impl Tables {
+    /// Returns a terminal's tags with those of its user's record, sorted.
+    pub fn tags_of(&self, no: TerminalNo) -> Vec<(String, String)> {
+        let row = self.ask(|view| read::<TerminalRow>(view, &keys::terminal(no)));
+        row.map(|row| row.attributes.tags).unwrap_or_default()
+    }
+
     /// Removes from a terminal's tags those of its user's record, and adds the own tags that they hide.
     pub fn own_tags(&self, no: TerminalNo, tags: Vec<(String, String)>) -> Vec<(String, String)> {
         match self.ask(|view| read(view, &keys::overlay(no))) {

@@ -5,6 +5,7 @@
 
 mod profiles;
 mod queue;
+mod values;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +17,7 @@ use cluster_proto::{
 use self::{
     profiles::Profiles,
     queue::{Queue, Request},
+    values::Values,
 };
 use super::{bindings::Bindings, context::Context, link::Link};
 use crate::messages::{ShownList, ToShard};
@@ -33,6 +35,7 @@ pub(super) struct Lookups {
     /// The metadata that the leader has sent for the next frame with pushes.
     pub(super) carried: Vec<(PushId, PushMetadata)>,
     pub(super) profiles: Profiles,
+    pub(super) values: Values,
     shown: Queue<ShownList>,
     /// The leader responds in this order.
     shown_under_way: VecDeque<Vec<ShownList>>,
@@ -59,7 +62,11 @@ impl Request for ShownList {
 
 impl Lookups {
     pub(super) fn len(&self) -> usize {
-        self.awaited.len() + self.profiles.len() + self.shown.len() + self.shown_under_way.len()
+        self.awaited.len()
+            + self.profiles.len()
+            + self.values.len()
+            + self.shown.len()
+            + self.shown_under_way.len()
     }
 
     pub(super) fn watch_recalls(&mut self) {
@@ -84,6 +91,7 @@ impl Lookups {
     /// Queues the unanswered lookups for the next link.
     pub(super) fn link_lost(&mut self) {
         self.profiles.link_lost();
+        self.values.link_lost();
         self.unsent = self.awaited.keys().copied().collect();
         self.metadata_under_way = 0;
         self.carried.clear();
@@ -93,6 +101,7 @@ impl Lookups {
 
     pub(super) fn send(&mut self, link: &mut Link) {
         self.profiles.send(link);
+        self.values.send(link);
         let Some(watch) = &mut self.watch else { return };
         if !link.machine.is_live() || !link.speaks(Level::V0_3) {
             return;
@@ -125,6 +134,7 @@ impl Lookups {
                 }
             }
             LookupReply::Profiles { are_stored } => self.profiles.handle_reply(cx, are_stored),
+            LookupReply::Values(all) => self.values.handle_reply(cx, all),
             LookupReply::Shown(all) => {
                 let lists = self.shown_under_way.pop_front().unwrap_or_default();
                 for (ShownList { conn, request, .. }, recalls) in lists.into_iter().zip(all) {

@@ -37,7 +37,7 @@ impl<M: MessageHandle> Live<M> {
         match (next.qos, next.packet_id) {
             _ if awaits_suback(next, &self.pending) || self.awaits_retained(next) => false,
             _ if self.deliveries.window.awaits_abandoned(next.queued.head.id()) => false,
-            _ if self.awaits_drop(next) || next.metadata != Metadata::Ready => false,
+            _ if self.awaits_drop(next) || next.metadata != Metadata::Ready || next.is_template() => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
             (Qos::ExactlyOnce, None) if self.is_recorded() => false,
@@ -85,6 +85,7 @@ impl<M: MessageHandle> Live<M> {
             if may_write
                 && waiting.qos == Qos::AtLeastOnce
                 && waiting.metadata == Metadata::Ready
+                && !waiting.is_template()
                 && self.deliveries.bypass_queue(waiting.queued.head)
             {
                 debug_assert!(waiting.is_here(), "a push has QoS 0 until its message arrives");
@@ -112,6 +113,7 @@ impl<M: MessageHandle> Live<M> {
         }
         // Dropped deliveries may have made room in the window.
         self.begin_ahead(cx, at, out);
+        self.request_values(out);
         if let Some(push) = self.deliveries.next_fetch() {
             out.push(Action::FetchPayload(push));
         }

@@ -26,6 +26,7 @@ mod rewind;
 mod sequence;
 mod skip;
 mod subscribe;
+mod template;
 mod will;
 
 use std::sync::Arc;
