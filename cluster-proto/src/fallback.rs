@@ -120,3 +120,7 @@ pub struct LostTerminalsRow {
     /// The terminals.
     pub terminals: TerminalSet,
 }
+
+/// Some of the users that a push with a fallback per user names. An erased user's name is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedUsers(pub Vec<String>);

@@ -83,6 +83,7 @@ pub mod sign_in;
 mod spelling;
 pub mod status;
 pub mod time;
+pub mod totals;
 pub mod trace;
 pub mod user;
 pub mod variant;

@@ -75,6 +75,9 @@ pub enum AcceptOption {
     WakeOverrides(crate::wake::Overrides),
     /// Splits the users among variants. Only for [`crate::PushKind::Identity`].
     Variants(Vec<crate::variant::Variant>),
+    /// The message [is a template](crate::Message::is_template). The push has waves, because edges pass a bundle's messages
+    /// on without decoding them.
+    Template,
 }
 
 /// An audience that the leader has resolved on a snapshot of its tables, because that takes too long for apply.
@@ -140,7 +143,7 @@ impl AcceptOption {
 
     pub(super) fn since(&self) -> Level {
         match self {
-            Self::Resolved(_) | Self::WakeOverrides(_) | Self::Variants(_) => Level::V0_4,
+            Self::Resolved(_) | Self::WakeOverrides(_) | Self::Variants(_) | Self::Template => Level::V0_4,
             Self::Fallback(options) if matches!(options.unless, super::fallback::Unless::Other(_)) => {
                 Level::V0_4
             }

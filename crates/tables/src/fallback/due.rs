@@ -10,14 +10,15 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
-    gate, held, outage,
+    gate, held, names, outage,
     quiet::{self, LocalMinutes},
     selection::Selection,
     stream,
+    users::Users,
 };
 use crate::{
     Applied, Queue,
-    push::{broad, deadlines, members, sets::PushSets, supersede::Search},
+    push::{broad, deadlines, members, sets::PushSets, supersede::Search, waiting},
     storage::{
         db::Read,
         error::StoreError,
@@ -29,6 +30,8 @@ use crate::{
 
 /// A deadline counts as at least this many terminals of a step. Apply depends on this.
 const DEADLINE_COST: u64 = 8;
+/// With a fallback per user, each terminal counts as this many. Apply depends on this.
+const USER_COST: u64 = 8;
 
 /// Returns the keys that one step can reach: those of one app, or of all.
 pub(super) fn earliest(
@@ -114,8 +117,10 @@ fn process(
         return Ok(0);
     };
     let restarted_ms = txn.read::<u64>(&keys::deadlines_restarted())?.unwrap_or(0);
-    let released_ms = match push.row.release.filter(|_| deadline.is_for_over_quota) {
+    let is_for_users = deadline.is_listed && deadline.slice == deadlines::AFTER_RELEASE;
+    let released_ms = match push.row.release.filter(|_| deadline.is_for_over_quota || is_for_users) {
         Some(release) if release.phase == ReleasePhase::Done => release.due_ms,
+        Some(release) if is_for_users && waiting::is_parked(txn, &push)? => release.due_ms,
         Some(release) if !matches!(release.phase, ReleasePhase::Halted(_)) => {
             release.due_ms.max(txn.now_ms())
         }
@@ -132,15 +137,24 @@ fn process(
         return Ok(0);
     }
 
-    let mut rest = next_terminals(txn, &push, &deadline, limit as usize + 1)?.into_iter();
-    let terminals: RoaringBitmap = rest.by_ref().take(limit as usize).collect();
+    let is_per_user = txn.agreed.has_rules && names::count(txn, push.id)?.is_some();
+    let unit_cost = if is_per_user { USER_COST } else { 1 };
+    let limit = limit.div_ceil(unit_cost) as usize;
+    let mut rest = next_terminals(txn, &push, &deadline, limit + 1)?.into_iter();
+    let mut terminals: RoaringBitmap = rest.by_ref().take(limit).collect();
+    let cost = terminals.len() * unit_cost;
+    let named = names::split_off(&mut terminals);
     let candidates = &terminals - quiet::superseded(txn, &push, &terminals, local_minutes)?;
     let mut by_state = selection.choose(txn, &candidates, deadline.is_for_over_quota)?;
+    let users =
+        if is_per_user { Users::select(txn, &selection, &mut by_state, &named)? } else { Users::default() };
     if !by_state.is_empty() && held::set_aside(txn, &push, &deadline)? {
-        return Ok(terminals.len());
+        return Ok(cost);
     }
-    quiet::postpone(txn, &push, &deadline, &mut row, &mut by_state, local_minutes)?;
-    outage::postpone(txn, &push, (&deadline, due_ms), &mut row, &mut by_state)?;
+    users.await_last_chance(txn, &push, &deadline, &mut row, &mut by_state)?;
+    quiet::postpone(txn, &push, (&deadline, &mut row), (&mut by_state, &users), local_minutes)?;
+    outage::postpone(txn, &push, (&deadline, due_ms), &mut row, (&mut by_state, &users))?;
+    users.admit(txn, &push, &mut by_state)?;
     stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
     match rest.next() {
         Some(next) => {
@@ -149,7 +163,7 @@ fn process(
         }
         None => close(txn, &push, &deadline, row)?,
     }
-    Ok(terminals.len())
+    Ok(cost)
 }
 
 /// Returns the next `limit` terminals of a deadline, loading only their blocks.

@@ -1,6 +1,7 @@
 //! Hands the terminals that a push has not reached by its deadline to the app's fallback webhook.
 //!
 //! - `selection`: decides who is handed over.
+//! - `users`, `names`: hand over users instead of terminals.
 //! - `due`: processes deadlines in bounded steps.
 //! - `quiet`: postpones terminals that are in their quiet hours.
 //! - `outage`: postpones terminals that have had no time to reconnect.
@@ -12,10 +13,12 @@
 pub(super) mod due;
 mod gate;
 pub(super) mod held;
+pub(super) mod names;
 mod outage;
 mod quiet;
 mod selection;
 pub(super) mod stream;
+mod users;
 pub(super) mod waiting;
 
 use std::collections::BTreeSet;
@@ -58,8 +61,16 @@ impl Tables {
             }),
             _ => apps.iter().copied().collect(),
         };
-        let zones = |app| self.time_zones(app).into_iter().chain([self.profile_defaults(app).time_zone]);
+        let zones = |app| {
+            let of_records = self.ask(|view| crate::terminal::records::zones(view, app));
+            self.time_zones(app).into_iter().chain(of_records).chain([self.profile_defaults(app).time_zone])
+        };
         apps.into_iter().flat_map(zones).collect()
+    }
+
+    /// Returns whether a push's fallback hands over users. The push must be named by its own id.
+    pub fn is_fallback_per_user(&self, push: PushId) -> bool {
+        self.ask(|view| names::count(view, push)).is_some()
     }
 
     /// Returns the terminals that a push has handed over.

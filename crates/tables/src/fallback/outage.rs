@@ -11,10 +11,10 @@ use cluster_proto::{
     fallback::{DeadlineRow, FallbackRow, LostTerminalsRow, OUTAGE_WAIT_MAX_MS},
 };
 
-use super::{gate, stream};
+use super::{gate, stream, users::Users};
 use crate::{
     Applied,
-    push::{deadlines, sets::PushSets},
+    push::sets::PushSets,
     storage::{
         blocks::by_block,
         db::Read as _,
@@ -67,7 +67,7 @@ pub(super) fn postpone(
     push: &PushSets,
     (deadline, due_ms): (&DeadlineRow, u64),
     row: &mut FallbackRow,
-    by_state: &mut Vec<(u8, TerminalSet)>,
+    (by_state, users): (&mut Vec<(u8, TerminalSet)>, &Users),
 ) -> Result<(), StoreError> {
     if txn.level() < Level::V0_4 || by_state.is_empty() {
         return Ok(());
@@ -78,13 +78,13 @@ pub(super) fn postpone(
     if wait_ms == 0 || waits >= WAITS_MAX {
         return Ok(());
     }
-    let affected = affected_after(txn, stream::union(by_state), due_ms.saturating_sub(wait_ms))?;
-    if !affected.terminals.is_empty() {
-        let later = (&affected.terminals, affected.at_ms.saturating_add(wait_ms));
-        let ordinal = deadlines::postpone(txn, push, deadline, row, later);
+    let candidates = stream::union(by_state);
+    let affected =
+        affected_after(txn, users.with_devices(&candidates).into(), due_ms.saturating_sub(wait_ms))?;
+    let later =
+        (&users.concerned(&candidates, &affected.terminals.bitmap()), affected.at_ms.saturating_add(wait_ms));
+    if let Some(ordinal) = stream::postpone(txn, push, (deadline, row), by_state, later) {
         txn.put(keys::outage_waits(push.id, ordinal), &(waits + 1));
-        by_state.iter_mut().for_each(|(_, set)| *set -= &affected.terminals);
-        by_state.retain(|(_, set)| !set.is_empty());
     }
     Ok(())
 }

@@ -7,19 +7,23 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     Level, TerminalSet,
     fallback::{DeadlineRow, FallbackRow},
+    profile::Profile,
     quiet::{CATCH_UP_MINUTES, MINUTE_MS},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::stream;
+use super::{stream, users::Users};
 use crate::{
-    push::{deadlines, sets::PushSets, wake_sets::WakeSet},
+    push::{sets::PushSets, wake_sets::WakeSet},
     storage::{error::StoreError, txn::Txn},
-    terminal::quiet,
+    terminal::{profile, quiet},
 };
 
 /// The longest wait after quiet hours. Apply depends on this.
 const WAIT_MAX_MINUTES: u64 = 60;
+/// How long the quiet hours of a user's other devices postpone an item: together they may cover the whole day. Apply
+/// depends on this.
+const OTHER_DEVICES_MAX_MS: u64 = 24 * 60 * MINUTE_MS;
 
 /// The minute of the day by time zone, as the leader saw it.
 pub(super) type LocalMinutes = BTreeMap<String, u16>;
@@ -41,27 +45,43 @@ pub(super) fn superseded(
     Ok(superseded - held)
 }
 
-/// Moves the terminals that must wait from `by_state` to new deadlines. The caller writes `row`.
+/// Moves the candidates that must wait from `by_state` to new deadlines. The caller writes `row`.
 pub(super) fn postpone(
     txn: &mut Txn<'_>,
     push: &PushSets,
-    deadline: &DeadlineRow,
-    row: &mut FallbackRow,
-    by_state: &mut Vec<(u8, TerminalSet)>,
+    (deadline, row): (&DeadlineRow, &mut FallbackRow),
+    (by_state, users): (&mut Vec<(u8, TerminalSet)>, &Users),
     local_minutes: &LocalMinutes,
 ) -> Result<(), StoreError> {
     if !txn.agreed.has_quiet_hours || !push.obeys_quiet_hours(txn)? {
         return Ok(());
     }
-    let wait = row.options.after_ms.div_ceil(MINUTE_MS).clamp(CATCH_UP_MINUTES.into(), WAIT_MAX_MINUTES);
-    let chosen = stream::union(by_state).into_bitmap();
+    let app = push.row.app;
+    let wait =
+        row.options.after_ms.div_ceil(MINUTE_MS).clamp(CATCH_UP_MINUTES.into(), WAIT_MAX_MINUTES) as u16;
+    let released_ms = push.row.release.map_or(push.row.accepted_at_ms, |release| release.due_ms);
+    let nobody = Users::default();
+    let is_overdue = released_ms.saturating_add(row.options.after_ms + OTHER_DEVICES_MAX_MS) <= txn.now_ms();
+    let with_others = if is_overdue { &nobody } else { users };
     let clock = |zone: &str| local_minutes.get(zone).copied();
-    for (minutes, terminals) in quiet::by_minutes_left(txn, push.row.app, &chosen, wait as u16, clock)? {
-        let terminals = TerminalSet::from(terminals);
-        let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
-        deadlines::postpone(txn, push, deadline, row, (&terminals, due_ms));
-        by_state.iter_mut().for_each(|(_, set)| *set -= &terminals);
+    let mut groups =
+        quiet::by_minutes_left(txn, app, &with_others.with_devices(&stream::union(by_state)), wait, clock)?;
+    for (no, Profile { time_zone, quiet_hours, .. }) in users.named_profiles(txn, push)? {
+        let defaults = profile::defaults(txn, app)?;
+        let Some(hours) = quiet_hours.or(defaults.quiet_hours).filter(|hours| !hours.is_off()) else {
+            continue;
+        };
+        // No device has a push to catch up on, so the user need not wait longer.
+        let left =
+            clock(&time_zone.unwrap_or(defaults.time_zone)).map_or(Some(1), |now| hours.minutes_left(now));
+        if let Some(minutes) = left {
+            groups.entry(minutes).or_default().insert(no);
+        }
     }
-    by_state.retain(|(_, set)| !set.is_empty());
+    for (minutes, devices) in groups {
+        let candidates = with_others.concerned(&stream::union(by_state), &devices);
+        let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
+        stream::postpone(txn, push, (deadline, row), by_state, (&candidates, due_ms));
+    }
     Ok(())
 }

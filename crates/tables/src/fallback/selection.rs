@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use crate::{
     app,
-    push::{enough, recalls, sets::PushSets, wake_sets::WakeSet},
+    push::{enough, local_time, recalls, sets::PushSets, wake_sets::WakeSet},
     storage::{
         blocks::by_block,
         db::{Read, read},
@@ -30,10 +30,16 @@ impl Selection<'_> {
     /// Returns whether the push is recalled, is about to be because its rollout has halted, expired before its first wave,
     /// or belongs to a deleted app, or whether its fallback was discarded.
     pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
-        let is_stopped = self.push.row.release.is_some_and(|release| {
-            matches!(release.phase, ReleasePhase::Halted(_))
-                || release.released == 0 && self.push.row.withdrawn.is_some() && !self.has_missed_zones()
-        });
+        let is_stopped = match self.push.row.release {
+            Some(release) if matches!(release.phase, ReleasePhase::Halted(_)) => true,
+            Some(release) if release.released == 0 && self.push.row.withdrawn.is_some() => {
+                match super::names::count(tables, self.push.id)? {
+                    Some(names) if local_time::of(tables, self.push)?.is_none() => names == 0,
+                    _ => !self.has_missed_zones(),
+                }
+            }
+            _ => false,
+        };
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
@@ -134,11 +140,15 @@ impl Selection<'_> {
     }
 
     /// A command that changes the user releases waiting pushes afterwards, so those are for the new user.
-    fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
+    pub(super) fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
         Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at <= self.selected_at))
     }
 
-    fn reached(&self, tables: &impl Read, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
+    pub(super) fn reached(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
         let mut reached = self.reported(tables, terminals, AppReceipt::Opened)?;
         let Reached { proof, counts_native } = self.row.options.unless.reached();
         if proof <= Proof::Displayed {
@@ -153,7 +163,7 @@ impl Selection<'_> {
         Ok(reached)
     }
 
-    fn in_state(
+    pub(super) fn in_state(
         &self,
         tables: &impl Read,
         terminals: &RoaringBitmap,

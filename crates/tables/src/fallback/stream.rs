@@ -10,6 +10,7 @@
 use cluster_proto::{
     AppId, Level, PushId, State, TerminalId, TerminalNo, TerminalSet,
     fallback::{ADMITTED_MAX, DeadlineRow, FallbackRow, HandOverRow},
+    profile::Profile,
     receipts::{Feed, ReceiptKind, StreamCursor},
     rows::SkippedItems,
 };
@@ -18,6 +19,7 @@ use roaring::RoaringBitmap;
 use super::{
     gate,
     selection::{Selection, is_called_off},
+    users::{self, Addressee},
 };
 use crate::{
     Applied, Tables,
@@ -35,17 +37,19 @@ use crate::{
 /// oldest push delays the reuse of temporary numbers in all apps. Apply depends on this.
 const WAIT_MAX_MS: u64 = 30 * 86_400_000;
 
-/// One terminal that a push has handed over.
+/// One terminal or user that a push has handed over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandOver {
     /// The push's own id.
     pub push: PushId,
     /// The terminal's number.
     pub no: TerminalNo,
-    /// The terminal's id.
-    pub terminal: TerminalId,
+    /// The terminal's id, or `None` for a user who is handed over without a device.
+    pub terminal: Option<TerminalId>,
     /// The terminal's alias.
     pub alias: Option<String>,
+    /// Set if the item is the only one for its user.
+    pub user_profile: Option<Profile>,
     /// The terminal's state when it was handed over.
     pub state: State,
     /// When it was handed over, in log time.
@@ -173,7 +177,13 @@ fn read_batch(
     let terminals: RoaringBitmap = all.range(place.skip() as u32..).take(limit).collect();
     page.next = terminals.max().map_or(batch_end, after);
     let examined = terminals.len() as usize;
-    for (no, terminal) in selection.to_post(tables, &terminals)? {
+    let is_per_user = super::names::count(tables, push.id)?.is_some();
+    for Addressee { no, terminal, alias } in users::to_post(tables, &selection, &terminals)? {
+        let device = terminal.as_ref().map(|_| no);
+        let user = alias.as_deref().filter(|_| is_per_user);
+        let user_profile = user
+            .map(|alias| crate::terminal::records::profile_of(tables, push.row.app, alias, device))
+            .transpose()?;
         let state = batch
             .by_state
             .iter()
@@ -182,8 +192,9 @@ fn read_batch(
         page.items.extend(state.map(|state| HandOver {
             push: push.id,
             no,
-            terminal: terminal.id,
-            alias: terminal.attributes.alias,
+            terminal: terminal.map(|row| row.id),
+            alias,
+            user_profile,
             state,
             at_ms: batch.at_ms,
             end: after(no.0),
@@ -213,6 +224,24 @@ pub(super) fn union(by_state: &[(u8, TerminalSet)]) -> TerminalSet {
     by_state.iter().fold(TerminalSet::new(), |all, (_, set)| all | set)
 }
 
+pub(super) fn remove(by_state: &mut Vec<(u8, TerminalSet)>, terminals: &TerminalSet) {
+    by_state.iter_mut().for_each(|(_, set)| *set -= terminals);
+    by_state.retain(|(_, set)| !set.is_empty());
+}
+
+/// Moves some terminals, if there are any, from `by_state` to a later deadline, and returns its ordinal. The caller writes
+/// `row`.
+pub(super) fn postpone(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    (deadline, row): (&DeadlineRow, &mut FallbackRow),
+    by_state: &mut Vec<(u8, TerminalSet)>,
+    (terminals, due_ms): (&TerminalSet, u64),
+) -> Option<u32> {
+    remove(by_state, terminals);
+    (!terminals.is_empty()).then(|| deadlines::postpone(txn, push, deadline, row, (terminals, due_ms)))
+}
+
 /// Marks terminals as handed over, and adds them to the stream. The caller writes `row`.
 pub(super) fn append(
     txn: &mut Txn<'_>,
@@ -235,6 +264,10 @@ pub(super) fn append(
     );
     // The terminals of a reopened deadline have the mark already.
     if deadline.is_listed && txn.level() >= Level::V0_4 {
+        let named = super::names::split_off(&mut all.bitmap().into_owned());
+        row.handed_over += named.difference_len(&WakeSet::HandedOverNames.among(txn, push, &named)?);
+        WakeSet::HandedOverNames.add(txn, push, &named)?;
+        all -= &named.into();
         let marked = TerminalSet::from(WakeSet::HandedOver.among(txn, push, &all.bitmap())?);
         all -= &marked;
     }
@@ -287,6 +320,9 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     all.push(keys::fallback(push.id));
     if txn.level() >= Level::V0_4 {
         all.extend([held, keys::discarded_fallback(push.id)]);
+        if txn.agreed.has_rules {
+            all.extend(txn.keys(&keys::fallback_per_user(push.id), usize::MAX)?);
+        }
         for key in txn.keys(&keys::held_deadlines(push.id), usize::MAX)? {
             if let Some(deadline) = txn.read::<DeadlineRow>(&key)? {
                 deadlines::forget(txn, &deadline);

@@ -103,6 +103,6 @@ fn place(
     }
     let Some((push, row)) = stream::open(tables, batch.push)? else { return Ok(Some(ItemPlace::Needless)) };
     let selection = Selection { push: &push, row, selected_at: batch.selected_at };
-    let is_wanted = !selection.to_post(tables, &RoaringBitmap::from([no.0]))?.is_empty();
+    let is_wanted = !super::users::to_post(tables, &selection, &RoaringBitmap::from([no.0]))?.is_empty();
     Ok(Some(if is_wanted { ItemPlace::Waiting } else { ItemPlace::Needless }))
 }

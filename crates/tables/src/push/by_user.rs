@@ -17,13 +17,13 @@ const BUDGET_PART: u32 = 8;
 
 /// The variants of a push, and the current caps of its category.
 #[derive(Debug)]
-pub(super) struct ByUser {
+pub(crate) struct ByUser {
     pub(super) variants: VariantsRow,
     caps: Vec<Cap>,
 }
 
 impl ByUser {
-    pub(super) fn of(txn: &Txn<'_>, push: &PushSets) -> Result<Self, StoreError> {
+    pub(crate) fn of(txn: &Txn<'_>, push: &PushSets) -> Result<Self, StoreError> {
         let category = if txn.agreed.has_rules { categories::of_push(txn, push.id)? } else { None };
         Ok(Self {
             variants: variants::of(txn, push)?,
@@ -57,6 +57,19 @@ impl ByUser {
         Ok(None)
     }
 
+    /// Gives terminals the variants of their persons, and counts the push under the caps. Returns those that are held out,
+    /// and those that are capped.
+    pub(crate) fn decide(
+        &self,
+        txn: &mut Txn<'_>,
+        push: &PushSets,
+        mut persons: Vec<(u32, u32)>,
+    ) -> Result<(RoaringBitmap, RoaringBitmap), StoreError> {
+        let held_out = variants::assign(txn, push.id, &self.variants, &persons)?;
+        persons.retain(|(no, _)| !self.caps.is_empty() && !held_out.contains(*no));
+        Ok((held_out, caps::admit(txn, (push.row.app, push.id), &self.caps, &persons)?))
+    }
+
     /// Gives the terminals of a wave their variants, drops those that get nothing, and returns the others.
     pub(super) fn pass(
         &self,
@@ -67,10 +80,8 @@ impl ByUser {
         if self.rows_per_step(txn).is_none() {
             return Ok(pending);
         }
-        let mut persons = column::persons(txn, push.row.app, &pending)?;
-        let held_out = variants::assign(txn, push.id, &self.variants, &persons)?;
-        persons.retain(|(no, _)| !self.caps.is_empty() && !held_out.contains(*no));
-        let capped = caps::admit(txn, (push.row.app, push.id), &self.caps, &persons)?;
+        let persons = column::persons(txn, push.row.app, &pending)?;
+        let (held_out, capped) = self.decide(txn, push, persons)?;
         for (dropped, reason) in [(held_out, DropReason::HeldOut), (capped, DropReason::Capped)] {
             if !dropped.is_empty() {
                 push.settle(txn, &dropped, State::Dropped(reason))?;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use cluster_proto::{
     AppId, PushId,
     campaign::{PushLabel, PushLabels},
+    totals::CAMPAIGN_KEY,
 };
 
 use crate::{
@@ -39,6 +40,7 @@ impl Tables {
         before: Option<PushId>,
         limit: usize,
     ) -> FoundCampaigns {
+        let now_ms = self.view().head.at_ms;
         self.ask_snapshot(|tables| {
             let mut found = FoundCampaigns::default();
             let mut newest_by_label = BTreeMap::new();
@@ -66,9 +68,44 @@ impl Tables {
                 }
                 Ok(true)
             })?;
+            if label_key.is_none_or(|key| key == CAMPAIGN_KEY) {
+                add_purged(tables, app, (before, limit), now_ms, &mut found)?;
+            }
             Ok(found)
         })
     }
+}
+
+/// Adds the campaigns of which only the totals are left, and shortens the page again.
+fn add_purged(
+    tables: &Snapshot<'_>,
+    app: AppId,
+    (before, limit): (Option<PushId>, usize),
+    now_ms: u64,
+    found: &mut FoundCampaigns,
+) -> Result<(), StoreError> {
+    let [from, end] = [found.next.unwrap_or_default(), before.unwrap_or(PushId(u64::MAX))]
+        .map(|id| keys::totals_by_push(app, id));
+    let mut added = 0;
+    tables.scan_back(&from, end, &mut |key, bytes| {
+        for label in PushLabels::decode(key, bytes)?.0 {
+            if newest_push(tables, app, &label)?.is_none()
+                && super::totals::of(tables, app, &label, now_ms)?.is_some()
+            {
+                found.campaigns.push((keys::push_in(key)?, label));
+                added += 1;
+            }
+        }
+        Ok(added <= limit)
+    })?;
+    found.campaigns.sort_by_key(|(push, _)| std::cmp::Reverse(*push));
+    if let Some(&(last, _)) = found.campaigns.get(limit.saturating_sub(1))
+        && found.campaigns.last().is_some_and(|(oldest, _)| *oldest < last)
+    {
+        found.campaigns.retain(|(push, _)| *push >= last);
+        found.next = Some(last);
+    }
+    Ok(())
 }
 
 fn newest_push(tables: &Snapshot<'_>, app: AppId, label: &PushLabel) -> Result<Option<PushId>, StoreError> {

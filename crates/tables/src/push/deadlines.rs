@@ -22,6 +22,9 @@ use crate::storage::{
     txn::Txn,
 };
 
+/// The slice of a listed deadline that waits for the end of its push's release.
+pub(crate) const AFTER_RELEASE: Slice = Slice::Buckets { from: 0, to: 0 };
+
 /// Returns a push's row, without a read in a cluster that never used fallbacks.
 pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<FallbackRow>, StoreError> {
     if txn.agreed.has_fallbacks { txn.read(&keys::fallback(push)) } else { Ok(None) }
@@ -67,6 +70,26 @@ pub(super) fn start_for_missed(
 /// Must be called when a push with a plan gets its audience. The deadline is postponed until the release has ended.
 pub(super) fn start_for_over_quota(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, None, true) } else { Ok(()) }
+}
+
+/// Starts the deadline of the users that a new push names.
+pub(crate) fn start_for_names(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    numbers: TerminalSet,
+) -> Result<(), StoreError> {
+    // At a local time, each user waits for their own zone instead.
+    let slice = if super::local_time::of(txn, push)?.is_some() { Slice::All } else { AFTER_RELEASE };
+    queue(txn, push, slice, Some(numbers), false)
+}
+
+/// Must be called before a push expires. If it is held, the users that it names are not handed over.
+pub(super) fn stop_names_if_held(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
+    let key = keys::fallback_per_user(push.id);
+    if push.is_held() && txn.agreed.has_rules && txn.get(&key)?.is_some() {
+        txn.put(key, &0_u32);
+    }
+    Ok(())
 }
 
 fn queue(

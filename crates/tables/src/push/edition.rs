@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     Message, PushId, TerminalNo,
+    profile::Profile,
     rows::{LocalizedRow, Slice},
 };
 use roaring::RoaringBitmap;
@@ -34,13 +35,23 @@ impl Tables {
 
     /// Returns `None` unless the push is localized.
     pub fn edition(&self, push: PushId, no: TerminalNo) -> Option<Edition> {
-        self.ask_push(push, |view, push| edition(view, push, no))?
+        self.ask_push(push, |view, push| edition(view, push, no, None))?
+    }
+
+    /// Like [`Self::edition`], for the user for whom `no` was handed over, in the language of that user's profile.
+    pub fn user_edition(&self, push: PushId, no: TerminalNo, profile: &Profile) -> Option<Edition> {
+        self.ask_push(push, |view, push| edition(view, push, no, Some(profile)))?
     }
 }
 
-fn edition(view: &View, push: &PushSets, no: TerminalNo) -> Result<Option<Edition>, StoreError> {
+fn edition(
+    view: &View,
+    push: &PushSets,
+    no: TerminalNo,
+    user: Option<&Profile>,
+) -> Result<Option<Edition>, StoreError> {
     let Some(row) = localized::row(view, push)? else { return Ok(None) };
-    let zone = match profile::of(view, no)?.time_zone {
+    let zone = match user.map_or(profile::of(view, no)?.time_zone, |user| user.time_zone.clone()) {
         Some(zone) => zone,
         None => profile::defaults(view, push.row.app)?.time_zone,
     };
@@ -53,6 +64,8 @@ fn edition(view: &View, push: &PushSets, no: TerminalNo) -> Result<Option<Editio
             (parts.into_keys().next().flatten(), expiry_in(view, push, &row, &zone)?)
         }
     };
+    let text =
+        user.map_or(Ok(text), |user| texts.choose_by_language(view, push, no.0, user.language.as_deref()))?;
     let language = texts.language(text).unwrap_or("default").to_owned();
     Ok(push.message_in(view, text)?.map(|message| Edition {
         message,

@@ -43,8 +43,21 @@ impl Tables {
 }
 
 /// Returns a push's local time and its time to live in each zone, if it has one.
-pub(super) fn of(tables: &impl Read, push: &PushSets) -> Result<Option<(LocalTime, u64)>, StoreError> {
+pub(crate) fn of(tables: &impl Read, push: &PushSets) -> Result<Option<(LocalTime, u64)>, StoreError> {
     Ok(localized::row(tables, push)?.and_then(|row| Some((row.local_time?, row.ttl_ms))))
+}
+
+/// Returns when a local time comes in a zone, or in the app's default zone, in log time.
+pub(crate) fn due_in(
+    txn: &Txn<'_>,
+    app: AppId,
+    local: &LocalTime,
+    zone: Option<&str>,
+) -> Result<u64, StoreError> {
+    let index = zone
+        .and_then(|zone| local.group_of(zone))
+        .unwrap_or(super::zone_groups::default_group(txn, app, local)?);
+    Ok(local.groups.get(index).map_or(0, |group| txn.agreed.time.log_ms(group.at_ms)))
 }
 
 /// Returns when to look again, if the time has not come yet in any zone that the app uses.

@@ -83,8 +83,8 @@ pub(crate) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<Localize
 /// Removes the rows of a purged push, before those of its waves. Returns how many there were.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let row = row(txn, push)?;
-    // A cap may be set after a push was scheduled, and then counts that push too.
-    if row.is_none() && !(txn.agreed.has_rules && push.row.release.is_some()) {
+    // A cap may be set after a push was accepted, and then counts its later waves and its fallback too.
+    if row.is_none() && !(txn.agreed.has_rules && (push.row.release.is_some() || txn.agreed.has_fallbacks)) {
         return Ok(0);
     }
     let mut all = txn.keys(&keys::localized(push.id), usize::MAX)?;

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, PushId, TerminalSet, command::Translation, profile::substitutes, variant::VariantsRow,
+    AppId, PushId, TerminalSet,
+    command::Translation,
+    profile::{fallbacks, substitutes},
+    variant::VariantsRow,
 };
 use roaring::RoaringBitmap;
 
@@ -117,6 +120,35 @@ impl<'a> Texts<'a> {
         }
         parts.retain(|_, part| !part.is_empty());
         Ok(parts)
+    }
+
+    /// Returns the text that suits a language best, within the variant that the push has given `no`.
+    pub(super) fn choose_by_language(
+        self,
+        tables: &impl Read,
+        push: &PushSets,
+        no: u32,
+        language: Option<&str>,
+    ) -> Result<Option<u8>, StoreError> {
+        let mut variant = None;
+        for index in 0..self.variants.0.len() {
+            if !variants::among(tables, push.id, index as u8, &[no].into())?.is_empty() {
+                variant = Some(index);
+            }
+        }
+        let Choice { default, first, languages } = self.choice(variant);
+        let substitutes = substitutes(languages);
+        let index_of = |tag: &String| {
+            let substitute = || substitutes.iter().find(|(served, _)| served == tag).map(|(_, index)| *index);
+            languages.iter().position(|given| given == tag).or_else(substitute)
+        };
+        Ok(language
+            .map(fallbacks)
+            .iter()
+            .flatten()
+            .find_map(index_of)
+            .map(|index| (first + index) as u8)
+            .or(default))
     }
 
     fn choice(self, variant: Option<usize>) -> Choice<'a> {

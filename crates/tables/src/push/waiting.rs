@@ -117,6 +117,13 @@ pub(super) fn park(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, Store
     Ok(must_wait)
 }
 
+/// Returns whether a push is due, and waits for its user to get a terminal.
+pub(crate) fn is_parked(txn: &Txn<'_>, push: &PushSets) -> Result<bool, StoreError> {
+    let is_due =
+        push.row.release.is_some_and(|it| it.phase == ReleasePhase::Waiting && it.due_ms <= txn.now_ms());
+    Ok(is_due && awaited_user(txn, push)?.is_some())
+}
+
 /// Removes a purged push from its user's list. Must precede the removal of its audience filter.
 pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let Some(user) = listed_user(txn, push)? else { return Ok(()) };

@@ -43,6 +43,10 @@ pub(crate) enum WakeSet {
     Written,
     /// A service accepted the wake for the terminal's native address.
     Native,
+    /// The numbers of the users that were handed over, and not of terminals.
+    HandedOverUsers,
+    /// The numbers that stand for named users who were handed over without a terminal.
+    HandedOverNames,
     /// The terminal opened the push by this button. A push needs no wake row for this set.
     Clicked(u8),
 }
@@ -61,6 +65,8 @@ impl WakeSet {
             Self::Dismissed => 4,
             Self::Written => 5,
             Self::Native => 6,
+            Self::HandedOverUsers => 7,
+            Self::HandedOverNames => 8,
             Self::Clicked(button) => return keys::clicked(push, button),
             Self::HandedOver => ReceiptKind::HandedOver.code(),
         };

@@ -60,6 +60,7 @@ pub(crate) fn expire(
         if !local_time::expire_waves(txn, &mut push)? {
             let in_flight = local_time::possible_holders(txn, &push)? | &*in_flight.bitmap();
             release::finish_zones(txn, &mut push, resolve)?;
+            super::deadlines::stop_names_if_held(txn, &push)?;
             push.withdraw(txn, Withdrawn::Expired, &in_flight)?;
         }
         push.close(txn)?;

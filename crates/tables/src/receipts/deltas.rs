@@ -9,9 +9,11 @@ use cluster_proto::{
     AppId, PushId, TerminalSet,
     receipts::ReceiptKind,
     rows::{ReceiptCount, set_body},
+    totals::DayRow,
 };
 use roaring::RoaringBitmap;
 
+use super::days;
 use crate::{
     Applied, Tables,
     receipts::ReceiptDelta,
@@ -77,6 +79,7 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
             done.close(txn)?;
         }
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
+        days::count(&mut part.counts, kind, &note);
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
             Note::Gained(set) if let Some(body) = body_of_few(&set, &mut buffer) => {
@@ -121,16 +124,17 @@ struct Part {
     app: AppId,
     no: u32,
     bytes: Vec<u8>,
+    counts: DayRow,
 }
 
 impl Part {
     fn new(app: AppId, at_ms: u64) -> Self {
-        Self { app, no: 0, bytes: header(at_ms) }
+        Self { app, no: 0, bytes: header(at_ms), counts: DayRow::default() }
     }
 
     fn add(&mut self, txn: &mut Txn<'_>, push: PushId, kind: u8, body: &[u8]) -> Result<(), StoreError> {
         if self.bytes.len() >= PART_LEN_MAX {
-            let next = Self { app: self.app, no: self.no + 1, bytes: header(txn.now_ms()) };
+            let next = Self { no: self.no + 1, ..Self::new(self.app, txn.now_ms()) };
             std::mem::replace(self, next).close(txn)?;
         }
         encode_delta(&mut self.bytes, push, kind, body);
@@ -148,7 +152,7 @@ impl Part {
         count.bytes += row_len(&key, &self.bytes);
         txn.put(count_key, &count);
         txn.insert_bytes(key, self.bytes);
-        Ok(())
+        days::add(txn, self.app, self.counts)
     }
 }
 

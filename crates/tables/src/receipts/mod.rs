@@ -3,6 +3,7 @@
 //! Receipts come from edges (`witnessed`) and from applications (`reported`). They are stored as `deltas`, and
 //! read as one `stream` per app by API callers and `webhooks`.
 
+mod days;
 pub(super) mod deltas;
 pub(super) mod reported;
 mod stream;

@@ -17,6 +17,7 @@ use crate::{
     app::{self, quotas, rules, when_full},
     audience::{self, About},
     events::stream,
+    fallback::names,
     push::{
         accept::{self, Call},
         full::Awaited,
@@ -75,7 +76,7 @@ pub(crate) fn accept_with(
     let mut sent_by = None;
     let (mut wake_options, mut overrides) = (None, None);
     let (mut texts, mut local_time) = (Vec::new(), None);
-    let mut variants = Vec::new();
+    let (mut variants, mut is_template) = (Vec::new(), false);
     let mut fallback = None;
     let mut category = None;
     let mut enough = None;
@@ -92,6 +93,7 @@ pub(crate) fn accept_with(
             AcceptOption::WakeOverrides(given) => overrides = Some(given),
             AcceptOption::Texts(given) => texts = given,
             AcceptOption::Variants(given) => variants = given,
+            AcceptOption::Template => is_template = true,
             AcceptOption::AtLocal(given) => local_time = Some(given),
             AcceptOption::Fallback(given) => fallback = Some(given),
             AcceptOption::Category(given) => category = Some(given),
@@ -107,8 +109,12 @@ pub(crate) fn accept_with(
         return Ok(answered_before(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
     }
     let ignores_opt_out = filter.ignores_opt_out;
+    let is_per_user =
+        fallback.is_some() && rules::of(txn, app)?.is_some_and(|rules| rules.is_fallback_per_user);
+    let named = is_per_user.then(|| names::in_audience(&push.audience));
     // Caps are applied to waves.
-    let is_localized = !(texts.is_empty() && variants.is_empty() && local_time.is_none())
+    let is_localized = is_template
+        || !(texts.is_empty() && variants.is_empty() && local_time.is_none())
         || !rules::caps(txn, app, category.as_deref())?.is_empty();
     let localized = is_localized.then(|| Localized::new(texts, variants, local_time, push.ttl_ms));
     let call = Call {
@@ -125,21 +131,25 @@ pub(crate) fn accept_with(
     };
     let applied =
         if is_now_or_never { accept_now(txn, push, call)? } else { accept_as(txn, None, push, call)? };
-    if let (Applied::Accepted { push, repeated: false, .. }, Some(push_labels)) = (&applied, push_labels) {
-        labels::attach(txn, app, *push, &push_labels);
+    let Applied::Accepted { push, repeated: false, .. } = applied else { return Ok(applied) };
+    if let Some(push_labels) = push_labels {
+        labels::attach(txn, app, push, &push_labels);
     }
-    if let (Applied::Accepted { push, repeated: false, .. }, Some(place)) = (&applied, place) {
-        place.take(txn, *push)?;
+    if let Some(place) = place {
+        place.take(txn, push)?;
     }
-    if let (Applied::Accepted { push, repeated: false, .. }, Some(options)) = (&applied, wake_options) {
-        wake::jobs::attach(txn, app, *push, options, ignores_opt_out)?;
+    if let Some(options) = wake_options {
+        wake::jobs::attach(txn, app, push, options, ignores_opt_out)?;
         if let Some(overrides) = overrides {
-            txn.put(keys::wake_overrides(*push), &overrides);
+            txn.put(keys::wake_overrides(push), &overrides);
         }
     }
+    if let Some(named) = named {
+        names::attach(txn, push, named)?;
+    }
     // Last, because waves depend on the other options.
-    if let (Applied::Accepted { push, repeated: false, .. }, Some(_)) = (&applied, &localized) {
-        release::release_if_immediate(txn, *push, is_now_or_never, audience::late)?;
+    if localized.is_some() {
+        release::release_if_immediate(txn, push, is_now_or_never, audience::late)?;
     }
     Ok(applied)
 }

@@ -194,6 +194,7 @@ impl Step {
 /// Removes a settled push that has rows of its own. Returns how many sets and waves it had.
 fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let PushSets { id, ref row, .. } = *push;
+    remove_indexes(txn, row.app, id, row.idempotency.as_deref())?;
     let mut rows = release::remove_waves(txn, push)?;
     rows += (written::forget(txn, &[id])? + wake_sets::forget(txn, row.app, id)?) as u64;
     rows += hand_overs::forget(txn, push)?;
@@ -211,7 +212,6 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
             rows += 1;
         }
     }
-    remove_indexes(txn, row.app, id, row.idempotency.as_deref())?;
     count_removed(txn, row.app, id, row.size)?;
     if push.keyed().is_some() {
         // The leader may not have finished the search for pushes to replace, and no terminal is left that needs it.

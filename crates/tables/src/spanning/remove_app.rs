@@ -193,6 +193,8 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         keys::imports(app),
         keys::successors(app),
         keys::record(app, ""),
+        keys::record_zone(app, ""),
+        keys::totals_of(app),
         keys::alias(app, ""),
         keys::cap_places_of(app),
         keys::cap_expiries(app),

@@ -86,6 +86,11 @@ pub(crate) fn of_id(tables: &impl Read, app: AppId, id: &TerminalId) -> Result<C
     load(tables, &keys::categories_of_name(app, &OptOut::Terminal(id.clone())))
 }
 
+/// Returns the categories whose lists have an alias.
+pub(crate) fn of_alias(tables: &impl Read, app: AppId, alias: &str) -> Result<Categories, StoreError> {
+    load(tables, &keys::categories_of_name(app, &OptOut::Alias(unicode::composed(alias))))
+}
+
 /// Returns whether any category of an app has opt-outs.
 pub(super) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
     Ok(tables.show(&keys::categories(app), |_| ())?.is_some())

@@ -98,6 +98,20 @@ pub(crate) fn of_push(
     on_either_list(tables, app, category.as_deref(), terminals)
 }
 
+/// Returns whether the general list has any spelling of an alias.
+pub(crate) fn has_alias(tables: &impl Read, app: AppId, alias: &str) -> Result<bool, StoreError> {
+    if !is_used(tables, app)? {
+        return Ok(false);
+    }
+    let composed = unicode::composed(alias);
+    let mut is_out =
+        !alias.is_ascii() && !tables.keys(&keys::mixed_opt_out(app, &composed, ""), 1)?.is_empty();
+    for spelling in BTreeSet::from([alias.to_owned(), composed, unicode::decomposed(alias)]) {
+        is_out |= tables.get(&keys::opt_out(app, &OptOut::Alias(spelling)))?.is_some();
+    }
+    Ok(is_out)
+}
+
 /// Returns those of the terminals that the general list or the category's matches.
 pub(crate) fn on_either_list(
     tables: &impl Read,

@@ -3,12 +3,13 @@
 use cluster_proto::{
     AppId, TerminalNo, TerminalSet,
     limits::TAGS_MAX,
+    profile::Profile,
     rows::{QueueId, Work},
     user::{RecordChange, UserRecord},
 };
 use roaring::MultiOps as _;
 
-use super::{attributes::aliased, registry, users::aliases};
+use super::{attributes::aliased, profile, quiet_flag, registry, users::aliases};
 use crate::{
     Applied, Refusal, Tables, app,
     deferred::{self, Rest},
@@ -34,6 +35,33 @@ impl Tables {
 
 pub(crate) fn of(tables: &impl Read, app: AppId, alias: &str) -> Result<UserRecord, StoreError> {
     Ok(read(tables, &keys::record(app, alias))?.unwrap_or_default())
+}
+
+/// Returns the zones that an app's records have ever had.
+pub(crate) fn zones(tables: &impl Read, app: AppId) -> Result<Vec<String>, StoreError> {
+    let prefix = keys::record_zone(app, "");
+    let all = tables.keys(&prefix, usize::MAX)?;
+    Ok(all.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
+}
+
+/// Returns a user's profile. Each value is the record's, or else that of `device`, or else the newest device's.
+pub(crate) fn profile_of(
+    tables: &impl Read,
+    app: AppId,
+    alias: &str,
+    device: Option<TerminalNo>,
+) -> Result<Profile, StoreError> {
+    let mut found = of(tables, app, alias)?.profile;
+    let devices = aliased(tables, app, &[alias.to_owned()])?.into_values().union();
+    for no in device.into_iter().chain(devices.iter().rev().take(FEW_DEVICES as usize).map(TerminalNo)) {
+        let Profile { language, time_zone, quiet_hours } = profile::of(tables, no)?;
+        found = Profile {
+            language: found.language.or(language),
+            time_zone: found.time_zone.or(time_zone),
+            quiet_hours: found.quiet_hours.or(quiet_hours),
+        };
+    }
+    Ok(found)
 }
 
 /// Returns a user's record after a change, or the refusal of that change.
@@ -76,6 +104,11 @@ pub(crate) fn store(
     } else {
         txn.put(keys::record(app, alias), record);
         aliases::add(txn, app, alias, 0)?;
+        // The fallback of a user without a device needs these.
+        record.profile.time_zone.iter().for_each(|zone| txn.put(keys::record_zone(app, zone), &()));
+        if record.profile.quiet_hours.is_some_and(|hours| !hours.is_off()) {
+            quiet_flag::set(txn, app);
+        }
     }
     let devices = TerminalSet::from(aliased(txn, app, &[alias.to_owned()])?.into_values().union());
     if devices.len() <= FEW_DEVICES {

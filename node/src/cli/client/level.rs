@@ -25,6 +25,7 @@ pub(in crate::cli) async fn check_pushes(
     };
     let of_level_9 = [
         ("--no-wake", pushes.iter().any(|push| push.no_wake)),
+        ("--template", pushes.iter().any(|push| push.template)),
         ("--variants", pushes.iter().any(|push| !push.variants.is_empty())),
         ("--wake-override", pushes.iter().flat_map(|push| &push.wake).any(|wake| wake.overrides.is_some())),
         ("--badge", notifications().any(|it| it.badge.is_some())),

@@ -73,10 +73,10 @@ pub(super) async fn list(args: CampaignsArgs, client: &mut Client, out: &mut Out
 }
 
 fn as_json(admin::ListedCampaign { label, totals, newest }: admin::ListedCampaign) -> Value {
-    let admin::CampaignStatus { pushes, unsettled, status } = totals.unwrap_or_default();
+    let admin::CampaignStatus { pushes, unsettled, status, purged_pushes } = totals.unwrap_or_default();
     let status = push_search::sums_json(&status.unwrap_or_default().into());
     let newest = newest.map(push_search::as_json);
-    json!({ "label": label, "pushes": pushes, "unsettled": unsettled, "status": status, "newest": newest })
+    json!({ "label": label, "pushes": pushes, "purged_pushes": purged_pushes, "unsettled": unsettled, "status": status, "newest": newest })
 }
 
 fn row(admin::ListedCampaign { label, totals, newest }: admin::ListedCampaign) -> Vec<String> {

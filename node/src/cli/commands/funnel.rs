@@ -30,6 +30,7 @@ struct Funnel {
     by: &'static str,
     pushes: u64,
     unknown_audiences: u64,
+    purged_pushes: u64,
     /// The languages, channels or variants, and then the total.
     rows: Vec<Row>,
 }
@@ -71,11 +72,14 @@ pub(super) async fn show(
         label: label.map(|label| label.to_string()).unwrap_or_default(),
         by: by.to_owned(),
     };
-    let admin::FunnelResponse { total, mut rows, pushes, unknown_audiences } =
+    let admin::FunnelResponse { total, mut rows, pushes, unknown_audiences, purged_pushes } =
         client.call(request, rpc!(archive.funnel)).await?;
     rows.push(admin::FunnelRow { name: "total".to_owned(), ..total.unwrap_or_default() });
-    let rows = rows.into_iter().map(|row| Row::new(row, unknown_audiences < pushes)).collect();
-    let funnel = Funnel { by, pushes, unknown_audiences, rows };
+    let rows = rows
+        .into_iter()
+        .map(|row| Row::new(row, unknown_audiences == 0 || unknown_audiences < pushes))
+        .collect();
+    let funnel = Funnel { by, pushes, unknown_audiences, purged_pushes, rows };
     out.result(&funnel, || funnel.text())
 }
 
@@ -94,6 +98,17 @@ impl Funnel {
             "OPEN RATE",
         ];
         let table = table(&head, &self.rows.iter().map(Row::cells).collect::<Vec<_>>());
+        let table = match (self.purged_pushes, self.by) {
+            (0, _) => table,
+            (purged, "user") => format!(
+                "{}\npushes that are left out, because only their totals are kept: {purged}",
+                table.trim_end()
+            ),
+            (purged, _) => format!(
+                "{}\npushes that add their own counts, because only their totals are kept: {purged}",
+                table.trim_end()
+            ),
+        };
         match self.unknown_audiences {
             0 => table,
             unknown => format!(

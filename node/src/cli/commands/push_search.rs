@@ -221,7 +221,7 @@ pub(super) async fn campaign(
 ) -> Result<(), Failure> {
     let (cancels, wake) = (recall_wakes.is_some(), recall_wakes == Some(true));
     let request = admin::CampaignRequest { app: client.app.clone(), label: label.to_string(), wake };
-    let admin::CampaignStatus { pushes, unsettled, status } = if cancels {
+    let admin::CampaignStatus { pushes, unsettled, status, .. } = if cancels {
         client.call(request, rpc!(archive.cancel_campaign)).await?
     } else {
         client.call(request, rpc!(archive.campaign)).await?

@@ -1,9 +1,9 @@
 //! Sums the status of a campaign (all pushes with one label), and recalls it.
 
 use cluster_grpc::admin;
-use cluster_proto::{AppId, Level, PushId, campaign::PushLabel};
+use cluster_proto::{AppId, Level, PushId, State, campaign::PushLabel, totals::TotalsRow};
 use futures_util::future::join_all;
-use tables::{Applied, Refusal};
+use tables::{Applied, Counts, Refusal, Tables};
 use tonic::Status;
 
 use crate::{
@@ -15,6 +15,29 @@ use crate::{
 const READ_MAX: usize = 10_000;
 /// Recalls under way: others have their turn in between.
 const RECALLS_MAX: usize = 256;
+/// How often a campaign is summed while its pushes are being purged.
+const ATTEMPTS_MAX: u32 = 3;
+
+fn add_purged(tables: &Tables, purged: &TotalsRow, sums: &mut admin::StatusResponse) {
+    if purged.newest.0 > sums.push {
+        (sums.push, sums.accepted_at_ms) = (purged.newest.0, tables.true_ms(purged.accepted_at_ms));
+    }
+    sums.expires_at_ms = sums.expires_at_ms.max(tables.true_ms(purged.expires_at_ms));
+    sums.recalled &= purged.recalled == purged.pushes;
+    let by_state =
+        purged.by_state.iter().filter_map(|(code, count)| Some((State::from_code(*code)?, *count))).collect();
+    let [.., displayed, opened, _] = purged.total;
+    pushes::count(
+        sums,
+        &Counts { audience: purged.by_state.values().sum(), by_state, reported: [displayed, opened] },
+    );
+    if let Some(marks) = &purged.marks {
+        pushes::marks::count_wakes(sums, marks);
+    }
+    if let Some(count) = purged.handed_over {
+        sums.fallback.get_or_insert_default().handed_over += count;
+    }
+}
 
 impl Services {
     pub(super) async fn campaign_status(
@@ -27,11 +50,28 @@ impl Services {
         totals.ok_or_else(|| status::refusal(&Refusal::UnknownLabel(label.to_string())))
     }
 
-    /// Returns `None` if no stored push has the label.
+    /// Returns `None` if no stored push has the label, and no totals are kept for it.
     pub(super) async fn campaign_totals(
         &self,
         app: AppId,
         label: &PushLabel,
+    ) -> Result<Option<admin::CampaignStatus>, Status> {
+        let mut attempts = 1..;
+        loop {
+            let purged = self.tables.totals(app, label);
+            let answer = self.sum_campaign(app, label, purged.as_ref()).await?;
+            // A push that was purged meanwhile may be missing from both.
+            if self.tables.totals(app, label) == purged || attempts.next() == Some(ATTEMPTS_MAX) {
+                return Ok(answer);
+            }
+        }
+    }
+
+    async fn sum_campaign(
+        &self,
+        app: AppId,
+        label: &PushLabel,
+        purged: Option<&TotalsRow>,
     ) -> Result<Option<admin::CampaignStatus>, Status> {
         let log_index = self.tables.applied().index;
         let mut answer = admin::CampaignStatus::default();
@@ -58,6 +98,10 @@ impl Services {
                 answer.pushes += 1;
                 answer.unsettled += u64::from(!push.is_settled);
             }
+        }
+        if let Some(purged) = purged {
+            add_purged(&self.tables, purged, &mut sums);
+            (answer.pushes, answer.purged_pushes) = (answer.pushes + purged.pushes, purged.pushes);
         }
         Ok((answer.pushes > 0).then_some(admin::CampaignStatus { status: Some(sums), ..answer }))
     }

@@ -42,7 +42,7 @@ impl Services {
             previous = push;
             // Its pushes may have been purged since the search.
             let Some(totals) = self.campaign_totals(app, &label).await? else { continue };
-            summed += totals.pushes;
+            summed += totals.pushes - totals.purged_pushes;
             let preview = preview::for_caller(caller);
             let query = PushQuery { app, among: Some(vec![push]), preview, ..PushQuery::default() };
             let newest = self.read_long(move |tables| {

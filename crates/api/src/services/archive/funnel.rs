@@ -54,6 +54,7 @@ impl Services {
             total: Some(row(String::new(), funnel.total)),
             rows,
             pushes: funnel.pushes,
+            purged_pushes: funnel.purged_pushes,
             unknown_audiences: funnel.unknown_audiences,
         })
     }

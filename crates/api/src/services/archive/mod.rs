@@ -66,6 +66,7 @@ impl Archive for Services {
         });
         Ok(Response::new(admin::PushContent {
             texts: texts.collect(),
+            template: message.is_template(),
             variants: self.tables.variants(push).into_iter().map(super::pushes::variants::describe).collect(),
             topic: message.topic.clone(),
             payload: message.payload.to_vec(),

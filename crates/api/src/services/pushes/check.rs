@@ -185,26 +185,12 @@ impl<'a> Checker<'a> {
             }
             options.push(AcceptOption::AtLocal(local));
         }
-        for option in &*options {
-            match option {
-                AcceptOption::WaitForDevice => super::waiting::check(accept, options)?,
-                AcceptOption::Wake(wake) => {
-                    services.check_wake(accept, wake, options).await?;
-                    if has_native_addresses && wake_warning.is_none() {
-                        *wake_warning = super::wake_options::native_warning(accept, wake);
-                    }
-                }
-                AcceptOption::Enough(enough) => super::enough::check(accept, *enough)?,
-                AcceptOption::Texts(texts) => super::wake_options::check_texts(accept, texts, options)?,
-                AcceptOption::Variants(variants) => {
-                    super::variants::check(accept, options)?;
-                    variants
-                        .iter()
-                        .try_for_each(|it| super::wake_options::check_texts(accept, &it.texts, options))?;
-                }
-                AcceptOption::Fallback(_) => services.check_fallback(accept).await?,
-                _ => {}
-            }
+        services.check_options(accept, options).await?;
+        if has_native_addresses && wake_warning.is_none() {
+            *wake_warning = options.iter().find_map(|option| match option {
+                AcceptOption::Wake(wake) => super::wake_options::native_warning(accept, wake),
+                _ => None,
+            });
         }
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, services.tables.level());
@@ -247,6 +233,27 @@ fn check_category(rules: &SendingRules, push: &AcceptPush, options: &[AcceptOpti
 }
 
 impl Services {
+    async fn check_options(&self, accept: &AcceptPush, options: &[AcceptOption]) -> Result<(), Status> {
+        for option in options {
+            match option {
+                AcceptOption::WaitForDevice => super::waiting::check(accept, options)?,
+                AcceptOption::Wake(wake) => self.check_wake(accept, wake, options).await?,
+                AcceptOption::Enough(enough) => super::enough::check(accept, *enough)?,
+                AcceptOption::Texts(texts) => super::wake_options::check_texts(accept, texts, options)?,
+                AcceptOption::Variants(variants) => {
+                    super::variants::check(accept, options)?;
+                    variants
+                        .iter()
+                        .try_for_each(|it| super::wake_options::check_texts(accept, &it.texts, options))?;
+                }
+                AcceptOption::Template => self.check_template(accept, options).await?,
+                AcceptOption::Fallback(_) => self.check_fallback(accept).await?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Refuses a push whose parts contradict each other, unless apply will answer it by its idempotency key.
     async fn reconcile(&self, asked: &RequestDetails, accept: &mut AcceptPush) -> Result<(), Status> {
         let Err(conflict) = asked.reconcile(accept, || self.tables.true_ms(self.group().now_ms())) else {

@@ -25,7 +25,9 @@ impl Counts {
     }
 
     pub(in crate::services) fn add_to(&self, status: &mut admin::StatusResponse) {
-        count_wakes(status, &self.wake);
+        if self.wake.options.is_some() {
+            count_wakes(status, &self.wake.counts);
+        }
         if let Some(enough) = self.enough {
             status.set_enough(super::enough::to_proto(enough));
         }
@@ -45,12 +47,9 @@ pub(super) fn fallback(tables: &Tables, push: PushId) -> Option<FallbackRow> {
     Some(if has_ended { FallbackRow { open_deadlines: 0, ..row } } else { row })
 }
 
-fn count_wakes(status: &mut admin::StatusResponse, row: &WakePushRow) {
-    if row.options.is_none() {
-        return;
-    }
+pub(in crate::services) fn count_wakes(status: &mut admin::StatusResponse, counts: &[(Mark, u64)]) {
     let sums = status.wake.get_or_insert_default();
-    for (mark, count) in &row.counts {
+    for (mark, count) in counts {
         match mark {
             Mark::Woken => sums.woken += count,
             Mark::Unwakeable(reason) => {

@@ -20,6 +20,7 @@ mod receipts;
 pub(super) mod release;
 pub(crate) mod request;
 mod streams;
+mod template;
 mod texts;
 mod traced;
 mod unknown;

@@ -63,7 +63,10 @@ pub(super) fn check(field: &str, notification: &admin::Notification) -> Result<(
 
 /// Returns whether any notification of a request has a member from level 9. Older nodes would ignore it.
 pub(super) fn has_platform_fields(request: &admin::PushRequest) -> bool {
-    let translations = request.texts.values().filter_map(|text| text.notification.as_ref());
+    let of_variants =
+        request.variants.iter().flat_map(|variant| variant.text.iter().chain(variant.texts.values()));
+    let translations =
+        request.texts.values().chain(of_variants).filter_map(|text| text.notification.as_ref());
     request.notification.as_deref().into_iter().chain(translations).any(|it| {
         it.badge.is_some()
             || it.interruption != 0

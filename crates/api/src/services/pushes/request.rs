@@ -104,7 +104,7 @@ pub(crate) fn push(
         qos,
         payload: Bytes::from(std::mem::take(&mut request.payload)),
         properties: request.properties.take().map(properties).transpose()?.unwrap_or_default(),
-        publisher: None,
+        publisher: Message::TEMPLATE.filter(|_| request.template),
         retain: false,
         tells_expiry: request.ttl_ms > 0,
     };
@@ -157,6 +157,9 @@ pub(crate) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptO
     }
     if !request.texts.is_empty() {
         options.push(AcceptOption::Texts(super::texts::read(request)?));
+    }
+    if request.template {
+        options.push(AcceptOption::Template);
     }
     if !request.variants.is_empty() {
         options.push(AcceptOption::Variants(super::variants::read(request)?));

@@ -40,7 +40,7 @@ impl Services {
             return Err(status::disk_full());
         }
         let warnings = spelling::of_user(&user, &change.set).into_iter().collect();
-        let act = caller.routine("user.set", &name, &user);
+        let act = caller.routine("user.record", &name, &user);
         let deferred = DeferredWork::from_now(&self.tables, QueueId::Users(app));
         self.commit_as(act, CommandBody::User(Box::new(UserChange::SetRecord(app, user.clone(), change))))
             .await?;

@@ -8,11 +8,12 @@ mod users;
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, PushId, campaign::PushLabel};
+use cluster_proto::{AppId, PushId, campaign::PushLabel, totals::TotalsRow};
+use roaring::RoaringBitmap;
 
 pub use self::stages::FunnelCounts;
 use self::{stages::Stages, users::UserStages};
-use super::{labels, sets::PushSets, texts, variants};
+use super::{labels, sets::PushSets, texts, totals, variants};
 use crate::{
     Refusal, Tables,
     storage::{db::Read, error::StoreError},
@@ -21,6 +22,10 @@ use crate::{
 
 /// The ids of a campaign are read in pages of this length.
 const PAGE_LEN: usize = 10_000;
+/// The order of [`TotalsRow::rows`].
+const ROWS_OF_TOTALS: [FunnelBy; 3] = [FunnelBy::Language, FunnelBy::Channel, FunnelBy::Variant];
+/// Totals have this many rows of one kind, and one for all others. Apply depends on this.
+const TOTALS_ROWS_MAX: usize = 256;
 
 /// The pushes that a funnel covers.
 #[derive(Clone, Debug)]
@@ -57,17 +62,26 @@ pub struct Funnel {
     pub pushes: u64,
     /// The number of pushes whose audience is not evaluated yet.
     pub unknown_audiences: u64,
+    /// The number of a campaign's purged pushes. Each adds its own counts, except to a funnel by user.
+    pub purged_pushes: u64,
 }
 
 impl Tables {
     /// Returns the funnel of an app's push or campaign.
     pub fn funnel(&self, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<Funnel, Refusal> {
+        let now_ms = self.view().head.at_ms;
         let funnel = self.ask_snapshot(|tables| {
             let can_count = by != FunnelBy::User || is_complete(tables)?;
-            can_count.then(|| count(tables, app, of, by)).transpose()
+            let mut funnel = can_count.then(|| count(tables, app, of, by)).transpose()?;
+            if let (Some(funnel), FunnelOf::Campaign(label)) = (&mut funnel, of)
+                && let Some(totals) = totals::of(tables, app, label, now_ms)?
+            {
+                funnel.add_totals(totals, by);
+            }
+            Ok(funnel)
         });
         match (funnel.ok_or(Refusal::UsersNotIndexed)?, of) {
-            (funnel, _) if funnel.pushes > 0 => Ok(funnel),
+            (funnel, _) if funnel.pushes + funnel.purged_pushes > 0 => Ok(funnel),
             (_, FunnelOf::Push(push)) => Err(Refusal::UnknownPush(*push)),
             (_, FunnelOf::Campaign(label)) => Err(Refusal::UnknownLabel(label.to_string())),
         }
@@ -85,17 +99,10 @@ fn count(tables: &impl Read, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<
         funnel.pushes += 1;
         funnel.unknown_audiences += u64::from(push.awaits_audience(tables)?);
         let stages = Stages::of(tables, &push)?;
-        let groups = match by {
-            FunnelBy::User => return users.add(tables, &push, stages),
-            FunnelBy::Terminal => Vec::new(),
-            FunnelBy::Channel => channels::of(tables, push.id, &stages)?,
-            FunnelBy::Variant => variants::by_name(tables, &push, &stages.audience())?,
-            FunnelBy::Language => texts::by_language(tables, &push)?
-                .into_iter()
-                .map(|(language, group)| (language.unwrap_or_else(|| "default".to_owned()), group))
-                .collect(),
-        };
-        for (name, group) in groups.into_iter().filter(|(_, group)| !group.is_empty()) {
+        if by == FunnelBy::User {
+            return users.add(tables, &push, stages);
+        }
+        for (name, group) in groups(tables, &push, &stages, by)? {
             rows.entry(name).or_default().add(stages.among(&group));
         }
         terminals.add(stages);
@@ -107,6 +114,69 @@ fn count(tables: &impl Read, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<
     funnel.total = if by == FunnelBy::User { users.count(tables, app)? } else { terminals.count() };
     funnel.rows = rows.into_iter().map(|(name, stages)| (name, stages.count())).collect();
     Ok(funnel)
+}
+
+/// Returns the terminals of a push in each row that has any.
+fn groups(
+    tables: &impl Read,
+    push: &PushSets,
+    stages: &Stages,
+    by: FunnelBy,
+) -> Result<Vec<(String, RoaringBitmap)>, StoreError> {
+    let mut groups = match by {
+        FunnelBy::Terminal | FunnelBy::User => Vec::new(),
+        FunnelBy::Channel => channels::of(tables, push.id, stages)?,
+        FunnelBy::Variant => variants::by_name(tables, push, &stages.audience())?,
+        FunnelBy::Language => texts::by_language(tables, push)?
+            .into_iter()
+            .map(|(language, group)| (language.unwrap_or_else(|| "default".to_owned()), group))
+            .collect(),
+    };
+    groups.retain(|(_, group)| !group.is_empty());
+    Ok(groups)
+}
+
+/// Adds the funnels of a push that is about to be purged.
+pub(super) fn add_to_totals(
+    tables: &impl Read,
+    push: &PushSets,
+    totals: &mut TotalsRow,
+) -> Result<(), StoreError> {
+    let stages = Stages::of(tables, push)?;
+    totals.total = stages.count().plus(totals.total).into();
+    for (by, sums) in ROWS_OF_TOTALS.into_iter().zip(&mut totals.rows) {
+        let mut rows = BTreeMap::<String, Stages>::new();
+        for (name, group) in groups(tables, push, &stages, by)? {
+            let is_listed = sums.contains_key(&name) || sums.len() + rows.len() < TOTALS_ROWS_MAX;
+            rows.entry(if is_listed { name } else { "other".to_owned() })
+                .or_default()
+                .add(stages.among(&group));
+        }
+        if by == FunnelBy::Channel {
+            channels::remove_reached_from_none(&mut rows);
+        }
+        for (name, stages) in rows {
+            let sum = sums.entry(name).or_default();
+            *sum = stages.count().plus(*sum).into();
+        }
+    }
+    Ok(())
+}
+
+impl Funnel {
+    fn add_totals(&mut self, totals: TotalsRow, by: FunnelBy) {
+        self.purged_pushes = totals.pushes;
+        if by == FunnelBy::User {
+            return;
+        }
+        self.pushes += totals.pushes;
+        self.total = self.total.plus(totals.total);
+        let rows = ROWS_OF_TOTALS.into_iter().zip(totals.rows).filter(|(kind, _)| *kind == by);
+        for (name, more) in rows.flat_map(|(_, rows)| rows) {
+            let sum = self.rows.entry(name).or_default();
+            *sum = sum.plus(more);
+        }
+    }
 }
 
 /// Visits the ids of the pushes, oldest first.

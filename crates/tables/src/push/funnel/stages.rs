@@ -1,6 +1,6 @@
 //! The stages of a funnel, the terminals in each, and their counts.
 
-use cluster_proto::{AppReceipt, State, rows::AudienceRow};
+use cluster_proto::{AppReceipt, State, rows::AudienceRow, totals};
 use roaring::{MultiOps as _, RoaringBitmap};
 
 use crate::{
@@ -84,6 +84,13 @@ impl FunnelCounts {
         }
     }
 
+    pub(super) fn plus(self, more: totals::Stages) -> Self {
+        let ours = totals::Stages::from(self);
+        let [delivered, sent, pending, expired, dropped, cancelled, collapsed, displayed, opened, unopened] =
+            std::array::from_fn(|at| ours[at] + more[at]);
+        Self { delivered, sent, pending, expired, dropped, cancelled, collapsed, displayed, opened, unopened }
+    }
+
     /// Returns the sum of the states.
     pub fn audience(&self) -> u64 {
         self.delivered
@@ -99,6 +106,24 @@ impl FunnelCounts {
     pub fn open_rate(&self) -> Option<f64> {
         let reached = self.opened + self.unopened;
         (reached > 0).then(|| self.opened as f64 / reached as f64)
+    }
+}
+
+impl From<FunnelCounts> for totals::Stages {
+    fn from(counts: FunnelCounts) -> Self {
+        let FunnelCounts {
+            delivered,
+            sent,
+            pending,
+            expired,
+            dropped,
+            cancelled,
+            collapsed,
+            displayed,
+            opened,
+            unopened,
+        } = counts;
+        [delivered, sent, pending, expired, dropped, cancelled, collapsed, displayed, opened, unopened]
     }
 }
 

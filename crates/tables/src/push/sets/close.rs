@@ -93,7 +93,7 @@ impl PushSets {
     }
 
     /// Returns whether the push has no pending terminals only because its audience is not resolved yet.
-    pub(in crate::push) fn awaits_audience(&self, tables: &impl Read) -> Result<bool, StoreError> {
+    pub(crate) fn awaits_audience(&self, tables: &impl Read) -> Result<bool, StoreError> {
         if self.row.release.is_none() || self.row.audience_len > 0 || self.row.withdrawn.is_some() {
             return Ok(false);
         }

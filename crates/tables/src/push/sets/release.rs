@@ -84,6 +84,11 @@ impl PushSets {
         }
     }
 
+    /// Returns whether the release waits to be resumed.
+    pub(crate) fn is_held(&self) -> bool {
+        self.row.release.is_some_and(|it| matches!(it.phase, ReleasePhase::Held | ReleasePhase::HeldLow(_)))
+    }
+
     pub(crate) fn is_released_to(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
         Ok(self.row.release.is_none() || waves::with_terminal(tables, self.id, no)?.is_some())
     }

@@ -146,6 +146,16 @@ pub(crate) fn outage_waits(push: PushId, ordinal: u32) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(6).u64(push.0).u32(ordinal).done()
 }
 
+/// push → how many users it names, if its fallback is per user. Also the prefix of its [`named_users`] keys.
+pub(crate) fn fallback_per_user(push: PushId) -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(7).u64(push.0).done()
+}
+
+/// (push, ordinal) → some of the users that it names.
+pub(crate) fn named_users(push: PushId, ordinal: u32) -> Key {
+    Builder(fallback_per_user(push)).u32(ordinal).done()
+}
+
 /// Exists once any terminal or app has had quiet hours.
 pub(crate) fn has_quiet_hours() -> Key {
     Builder::new(tag::QUIET_HOURS).done()

@@ -271,6 +271,7 @@ mod tag {
     pub(super) const USER_RECORD: u8 = 0xe2;
     pub(super) const SENDING: u8 = 0xe3;
     pub(super) const CAP_EXPIRY: u8 = 0xe4;
+    pub(super) const TOTALS: u8 = 0xe5;
     pub(super) const LOGGED_OUT_AT: u8 = 0xb9;
     pub(super) const RECALLED: u8 = 0xbe;
     pub(super) const RECALL: u8 = 0xbf;

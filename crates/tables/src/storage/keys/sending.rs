@@ -1,6 +1,6 @@
-//! Keys for an app's rules for sending, and for what its frequency caps have counted.
+//! Keys for an app's rules for sending, for what its frequency caps have counted, and for its totals.
 
-use cluster_proto::{AppId, sending::Cap};
+use cluster_proto::{AppId, PushId, sending::Cap};
 
 use super::{Builder, Key, tag};
 
@@ -50,4 +50,24 @@ pub(crate) fn cap_expiry(app: AppId, at_ms: u64, place: &[u8]) -> Key {
 pub(crate) fn cap_expiry_of(key: &[u8]) -> Option<(u64, Key)> {
     let (time, place) = key.get(5..)?.split_first_chunk()?;
     Some((u64::from_be_bytes(*time), Key::from(place)))
+}
+
+/// The prefix of an app's [`totals`], [`totals_by_push`] and [`day`] keys, and the key of the number of its totals.
+pub(crate) fn totals_of(app: AppId) -> Key {
+    Builder::new(tag::TOTALS).u32(app.0).done()
+}
+
+/// (app, campaign) → the sums over its purged pushes.
+pub(crate) fn totals(app: AppId, campaign: &str) -> Key {
+    Builder(totals_of(app)).u8(0).tail(campaign)
+}
+
+/// (app, newest purged push) → the campaign's label.
+pub(crate) fn totals_by_push(app: AppId, push: PushId) -> Key {
+    Builder(totals_of(app)).u8(1).u64(push.0).done()
+}
+
+/// (app, day since 1970) → its counts.
+pub(crate) fn day(app: AppId, day: u32) -> Key {
+    Builder(totals_of(app)).u8(2).u32(day).done()
 }

@@ -95,3 +95,8 @@ pub(crate) fn record(app: AppId, alias: &str) -> Key {
 pub(crate) fn overlay(no: TerminalNo) -> Key {
     Builder(has_records()).u8(1).u32(no.0).done()
 }
+
+/// (app, time zone): a record with this zone has existed. An empty `zone` gives the prefix.
+pub(crate) fn record_zone(app: AppId, zone: &str) -> Key {
+    Builder(has_records()).u8(2).u32(app.0).tail(zone)
+}

@@ -6,7 +6,7 @@ use super::column::NO_USER;
 use crate::{
     Refusal, Tables,
     storage::{
-        db::{Read as _, read},
+        db::{Read, read},
         error::StoreError,
         keys,
         txn::Txn,
@@ -71,6 +71,11 @@ impl Tables {
         });
         page.ok_or(Refusal::UsersNotIndexed)
     }
+}
+
+/// Returns a user's number, or [`NO_USER`].
+pub(crate) fn number(tables: &impl Read, app: AppId, alias: &str) -> Result<u32, StoreError> {
+    Ok(read::<AliasRow>(tables, &keys::alias(app, alias))?.map_or(NO_USER, |row| row.user))
 }
 
 /// Counts more devices of an alias, and returns the user's number.

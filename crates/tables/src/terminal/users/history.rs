@@ -122,11 +122,19 @@ pub(crate) fn former_devices(
         users.insert(column::get(tables, app, TerminalNo(no))?);
     }
     for user in users {
-        tables.scan_prefix(&keys::former_devices(app, user), &mut |key, _| {
-            devices.insert(keys::no_of(key).ok_or_else(|| damaged(key))?.0);
-            Ok(true)
-        })?;
+        devices |= left_by(tables, app, user)?;
     }
+    Ok(devices)
+}
+
+/// Returns the terminals that a user has left.
+pub(crate) fn left_by(tables: &impl Read, app: AppId, user: u32) -> Result<RoaringBitmap, StoreError> {
+    let mut devices = RoaringBitmap::new();
+    tables.scan_prefix(&keys::former_devices(app, user), &mut |key, _| {
+        devices.insert(keys::no_of(key).ok_or_else(|| damaged(key))?.0);
+        Ok(true)
+    })?;
+    devices.remove_range(super::NO_TERMINAL_FIRST..);
     Ok(devices)
 }
 

@@ -27,6 +27,9 @@ use crate::{
 /// The entry that raises the level indexes this many terminals, so a small cluster never waits. Apply depends on this.
 const FIRST_STEP: usize = 4_096;
 
+/// No terminal has a number from this one on, so these can stand for users. Apply depends on this.
+pub(crate) const NO_TERMINAL_FIRST: u32 = 0xff00_0000;
+
 impl Tables {
     /// Returns a number that identifies the next item for `IndexUsers`, or `None` if that has nothing to do.
     pub fn user_index_due(&self) -> Option<u64> {
@@ -66,6 +69,16 @@ pub(super) fn follow(
     }
     let user = after.map(|alias| aliases::add(txn, app, alias, 1)).transpose()?;
     column::set(txn, app, no, user.unwrap_or(column::NO_USER))
+}
+
+/// Returns the number of a user who may have no terminal. The user keeps it while any push so far is stored.
+pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
+    let user = aliases::add(txn, app, alias, 0)?;
+    let former = FormerUser { app, user, alias: alias.to_owned() };
+    history::record(txn, TerminalNo(NO_TERMINAL_FIRST | user), &former)?;
+    // This removes the alias again if nothing was recorded.
+    aliases::update(txn, app, alias, |_| ())?;
+    Ok(user)
 }
 
 /// Returns the user of a terminal that has `alias`, and indexes it first if it got the alias before level 8.

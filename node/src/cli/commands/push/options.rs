@@ -107,6 +107,9 @@ pub(super) struct PushOptions {
     /// A terminal gets the text for its language (`pt-BR`, then `pt`), or else the push's own title or payload.
     #[arg(long, value_name = "JSON|FILE", value_parser = Texts::parse)]
     texts: Option<Texts>,
+    /// Fill {{key}} and {{key|default}} in all texts from each terminal's tags
+    #[arg(long)]
+    template: bool,
     /// Split the users among variants, as JSON or in a file: `[{"name": "a"}, {"name": "b", "text": {"title": "Hi"}}]`
     ///
     /// A variant has a name, and may have a percent, a text and its texts, written as for --texts. Without a text, it has
@@ -345,6 +348,7 @@ impl PushOptions {
             text: String::new(),
             texts: self.texts.unwrap_or_default().0,
             variants: self.variants.unwrap_or_default().0.into_iter().map(Into::into).collect(),
+            template: self.template,
             published: false,
         })
     }

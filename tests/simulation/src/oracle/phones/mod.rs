@@ -287,7 +287,7 @@ impl Oracle {
     }
 
     pub(crate) fn posted(&mut self, term: u64, item: &HandOver) {
-        let terminal = message::index_of(&item.terminal).expect("a terminal of this run");
+        let terminal = item.terminal.as_ref().and_then(message::index_of).expect("a terminal of this run");
         let (is_deposed, mut is_repeated) = (term < self.phones.term, false);
         self.judge("fallback", item.push, terminal, |it| {
             let fallback = it.fallback.as_mut().ok_or("has no fallback")?;

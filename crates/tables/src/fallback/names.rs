@@ -1,0 +1,81 @@
+//! Stores the users that the audience of a push with a fallback per user names.
+//!
+//! Each has a number that no terminal has, under which it passes through deadlines and the stream like a terminal. So a
+//! user is handed over even without a device.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{Audience, PushId, fallback::NamedUsers};
+use roaring::RoaringBitmap;
+
+use crate::{
+    push::{deadlines, sets::PushSets},
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+    terminal::users::NO_TERMINAL_FIRST,
+};
+
+/// The names in one row. Apply depends on this.
+const ROW_LEN: u32 = 256;
+
+/// Returns the users all of whose devices an audience selects, whatever those are.
+pub(crate) fn in_audience(audience: &Audience) -> BTreeSet<String> {
+    match audience {
+        Audience::Aliases(names) => names.iter().cloned().collect(),
+        Audience::Or(members) => members.iter().flat_map(in_audience).collect(),
+        Audience::Users(of) => in_audience(of),
+        _ => BTreeSet::new(),
+    }
+}
+
+/// Makes the fallback of a new push one per user.
+pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, names: BTreeSet<String>) -> Result<(), StoreError> {
+    let (count, names) = (names.len() as u32, Vec::from_iter(names));
+    txn.put(keys::fallback_per_user(push), &count);
+    for (ordinal, some) in (0..).zip(names.chunks(ROW_LEN as usize)) {
+        txn.put(keys::named_users(push, ordinal), &NamedUsers(some.to_vec()));
+    }
+    match PushSets::open_whole(txn, push)?.filter(|_| count > 0) {
+        Some(push) => {
+            let numbers: RoaringBitmap = (NO_TERMINAL_FIRST..NO_TERMINAL_FIRST + count).collect();
+            deadlines::start_for_names(txn, &push, numbers.into())
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns how many users a push names, or `None` if its fallback is per terminal.
+pub(super) fn count(tables: &impl Read, push: PushId) -> Result<Option<u32>, StoreError> {
+    read(tables, &keys::fallback_per_user(push))
+}
+
+/// Removes the numbers that stand for names from a set, and returns them.
+pub(super) fn split_off(numbers: &mut RoaringBitmap) -> RoaringBitmap {
+    let named = numbers.range(NO_TERMINAL_FIRST..).collect();
+    numbers.remove_range(NO_TERMINAL_FIRST..);
+    named
+}
+
+/// Returns the names for which these numbers stand.
+pub(super) fn of(
+    tables: &impl Read,
+    push: PushId,
+    numbers: &RoaringBitmap,
+) -> Result<Vec<(u32, String)>, StoreError> {
+    let count = if numbers.is_empty() { 0 } else { count(tables, push)?.unwrap_or(0) };
+    let indexes: Vec<_> =
+        numbers.iter().map(|no| no - NO_TERMINAL_FIRST).filter(|index| *index < count).collect();
+    let mut found = Vec::new();
+    for of_row in indexes.chunk_by(|one, other| one / ROW_LEN == other / ROW_LEN) {
+        let NamedUsers(names) =
+            read(tables, &keys::named_users(push, of_row[0] / ROW_LEN))?.unwrap_or_default();
+        let name =
+            |index: &u32| Some((NO_TERMINAL_FIRST + index, names.get((index % ROW_LEN) as usize)?.clone()));
+        found.extend(of_row.iter().filter_map(name).filter(|(_, name)| !name.is_empty()));
+    }
+    Ok(found)
+}
