@@ -56,6 +56,7 @@ pub mod credential;
 pub mod drain;
 pub mod encoded;
 pub mod enough;
+pub mod erasure;
 pub mod event;
 pub mod fallback;
 pub mod head;

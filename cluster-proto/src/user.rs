@@ -8,6 +8,9 @@ use crate::{
     sending::RulesChange,
 };
 
+/// The action of the audit record for [`UserChange::SetRecord`], whose text is the alias.
+pub const RECORD_ACTION: &str = "user.record";
+
 /// Changes what an app stores about its users.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum UserChange {
@@ -22,6 +25,10 @@ pub enum UserChange {
         /// Limits the work done in one log entry.
         limit: u32,
     },
+    /// Deletes as many of a user's terminals as one entry has room for. If none is left, also erases the user.
+    Erase(AppId, String),
+    /// Takes one step of an app's [sweep](crate::erasure::SweepRow), if that is due.
+    Sweep(AppId),
 }
 
 /// The values that all devices of a user show instead of their own. An empty record is not stored.

@@ -17,16 +17,18 @@
 //!
 //! Under traffic, these sizes rise to what the log receives in 48 s (9 s). Deleted bytes are estimated from tombstones
 //! and `stored_bytes`. A compaction is skipped if the disk has no room for one range.
+//!
+//! After users were erased, all three places are freed whatever the thresholds.
 
 use std::{
     error::Error,
     path::PathBuf,
     sync::atomic::Ordering,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tables::Tables;
+use tables::{Compaction, Tables};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
@@ -97,12 +99,28 @@ struct Round {
     /// Whether a purge of the log was requested, whose files the next round must free.
     is_purged: bool,
     compact_after: Instant,
+    rewrite: Option<Rewrite>,
+}
+
+/// The removal of erased data from this node's files.
+struct Rewrite {
+    /// The entry that finished the erasure.
+    index: u64,
+    began: SystemTime,
+    /// The compactions that are left, once the log is purged.
+    compactions: Option<Vec<Compaction>>,
 }
 
 impl Reclaimer {
     /// Runs for as long as the member does.
     pub(crate) async fn run(self) {
-        let mut last = Round { appended: 0, applied: None, is_purged: false, compact_after: Instant::now() };
+        let mut last = Round {
+            appended: 0,
+            applied: None,
+            is_purged: false,
+            compact_after: Instant::now(),
+            rewrite: None,
+        };
         let check = health::Check::new(health::Kind::Maintenance, "reclaim_space");
         loop {
             last.appended = self.log.bytes_appended();
@@ -136,6 +154,18 @@ impl Reclaimer {
         });
         let (log_bytes, table_bytes) = sizes.await??;
         last.is_purged = log_bytes > tolerance.log_bytes(table_bytes);
+        let due = self.tables.rewrite_due();
+        last.rewrite.take_if(|rewrite| due.is_none_or(|index| index < rewrite.index));
+        if let Some(index) = due {
+            last.rewrite.get_or_insert_with(|| Rewrite {
+                index,
+                began: SystemTime::now(),
+                compactions: None,
+            });
+        }
+        let has_erased_entries =
+            last.rewrite.as_ref().is_some_and(|rewrite| self.log.first_index() <= rewrite.index);
+        last.is_purged |= has_erased_entries;
         if let Some(applied) = last.applied.filter(|_| last.is_purged) {
             let is_full = self.free()? < self.disk_reserve_bytes;
             let members = self.replicas.members().borrow().clone();
@@ -146,6 +176,9 @@ impl Reclaimer {
         if tolerance.is_tight || Instant::now() >= last.compact_after {
             let began = Instant::now();
             self.compact_tables(tolerance).await?;
+            if let Some(rewrite) = last.rewrite.as_mut().filter(|_| !has_erased_entries) {
+                self.continue_rewrite(rewrite, tolerance).await?;
+            }
             last.compact_after = Instant::now() + began.elapsed() * REST_FACTOR;
         }
         Ok(())
@@ -181,6 +214,33 @@ impl Reclaimer {
                 self.replace_snapshot(tolerance).await?;
             }
         }
+        Ok(())
+    }
+
+    /// Works for about one round, so that freeing space does not wait.
+    async fn continue_rewrite(&self, rewrite: &mut Rewrite, tolerance: Tolerance) -> Result<(), Failed> {
+        let (began, since) = (Instant::now(), rewrite.began);
+        if rewrite.compactions.is_none() {
+            let (log, tables) = (self.log.clone(), self.tables.clone());
+            let plan = move || Ok::<_, Failed>(log.compact().map(|()| tables.full_rewrite(since))??);
+            rewrite.compactions = spawn_blocking(plan).await??;
+        }
+        let Some(compactions) = &mut rewrite.compactions else { return Ok(()) };
+        while let Some(compaction) = compactions.last().cloned() {
+            if began.elapsed() >= EVERY {
+                return Ok(());
+            }
+            if compaction.writes >= self.free()? {
+                return Err("the disk has no room to rewrite the files that contain erased users".into());
+            }
+            let tables = self.tables.clone();
+            spawn_blocking(move || tables.run_compaction(&compaction)).await??;
+            compactions.pop();
+            self.replace_snapshot(tolerance).await?;
+        }
+        network::make_snapshot(&self.raft).await?;
+        self.tables.record_rewrite(rewrite.index)?;
+        tracing::info!(index = rewrite.index, "the erased users are removed from this node's files");
         Ok(())
     }
 

@@ -42,7 +42,8 @@ pub fn gap(Gap { from_ms, until_ms, .. }: Gap) -> admin::Gap {
     admin::Gap { from_ms, until_ms }
 }
 
-fn to_proto(id: u64, at_ms: u64, Event { terminal, edge, what, .. }: Event) -> admin::Event {
+/// Converts an event. `at_ms` is its true time.
+pub fn to_proto(id: u64, at_ms: u64, Event { terminal, edge, what, .. }: Event) -> admin::Event {
     let of_kind = |kind: &str| admin::Event {
         id,
         at_ms,

@@ -320,6 +320,8 @@ fn user_change(txn: &mut Txn<'_>, change: UserChange) -> Result<Applied, StoreEr
         UserChange::SetRecord(app, alias, change) => records::set(txn, app, &alias, &change),
         UserChange::SetRules(app, change) => app::rules::set(txn, app, change),
         UserChange::ExpireCaps { app, limit } => caps::expire(txn, app, limit),
+        UserChange::Erase(app, alias) => crate::spanning::erase::user(txn, app, &alias),
+        UserChange::Sweep(app) => crate::spanning::sweep::step(txn, app),
     }
 }
 

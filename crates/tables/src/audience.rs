@@ -261,6 +261,12 @@ pub(super) fn late(
 ) -> Result<Resolved, StoreError> {
     let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
     let about = About { own: Some(push), ..About::message(&message, txn.true_ms()) };
+    let erased =
+        if txn.agreed.erasing_apps > 0 { crate::erased::Erased::of(txn, message.app)? } else { None };
+    let mut audience = std::borrow::Cow::Borrowed(audience);
+    if let Some(erased) = erased {
+        erased.remove_from(txn, push, audience.to_mut())?;
+    }
     let given = txn.resolved.clone().filter(|given| given.push == push);
     let given = given.as_ref().and_then(|given| match matching {
         Matching::Now => Some(&given.now),
@@ -268,7 +274,7 @@ pub(super) fn late(
     });
     match given.map(|given| ahead::confirm(txn, &about, given)).transpose()?.flatten() {
         Some(confirmed) => Ok(confirmed),
-        None => resolve_late(txn, audience, &about, matching),
+        None => resolve_late(txn, &audience, &about, matching),
     }
 }
 

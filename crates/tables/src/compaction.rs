@@ -2,13 +2,18 @@
 //!
 //! Compactions change no row, so each member decides for itself, without the log.
 
+use std::{fs, io, time::SystemTime};
+
+use cluster_proto::erasure::ERASURE_INTERVAL_MS;
+
 use super::{
     Tables,
     app::quotas,
     storage::{
+        db::read,
         error::StoreError,
         garbage::{KeyRange, RANGE_LEN, Usage},
-        keys::Family,
+        keys::{self, Family},
     },
 };
 
@@ -16,9 +21,12 @@ use super::{
 const MESSAGE_OVERHEAD: u64 = 64;
 /// Live blobs that one compaction moves, at most.
 const BLOBS_MOVED_MAX: u64 = 1024 * 1024 * 1024;
+/// The file in a database's directory with the index of the last erasure that its files are free of. A database that is
+/// received from another node has none, and is rewritten.
+const REWRITTEN: &str = "REWRITTEN";
 
 /// One bounded compaction.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Compaction {
     family: Family,
     range: KeyRange,
@@ -61,6 +69,45 @@ impl Tables {
             }
         }
         Ok(compactions)
+    }
+
+    /// Returns the log index of a finished erasure whose data may still be in this node's files, if they are due to be
+    /// rewritten. That is so at most once in [`ERASURE_INTERVAL_MS`].
+    pub fn rewrite_due(&self) -> Option<u64> {
+        let index = self.ask(|view| read::<u64>(view, &keys::swept_at()))?;
+        let marker = self.view().db.directory.join(REWRITTEN);
+        let age =
+            fs::metadata(&marker).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
+        let done = fs::read_to_string(&marker).ok().and_then(|text| text.trim().parse().ok());
+        (done != Some(index) && age.is_none_or(|age| age.as_millis() >= ERASURE_INTERVAL_MS.into()))
+            .then_some(index)
+    }
+
+    /// Returns the compactions that rewrite every file, or `None` while a reader from before `since` keeps deleted rows.
+    pub fn full_rewrite(&self, since: SystemTime) -> Result<Option<Vec<Compaction>>, StoreError> {
+        let db = self.view().db.clone();
+        if db.oldest_reader()?.is_some_and(|began| began <= since) {
+            return Ok(None);
+        }
+        db.flush()?;
+        let mut compactions = Vec::new();
+        for family in Family::ALL {
+            let usage = db.usage(family)?;
+            let writes = usage.bytes.min(2 * RANGE_LEN) + usage.blob_bytes;
+            compactions.extend(db.ranges(family)?.into_iter().map(|range| Compaction {
+                family,
+                range,
+                blob_share: 1.0,
+                writes,
+            }));
+        }
+        Ok(Some(compactions))
+    }
+
+    /// Records that the files were rewritten after [`Self::rewrite_due`] had returned `index`.
+    pub fn record_rewrite(&self, index: u64) -> io::Result<()> {
+        let marker = self.view().db.directory.join(REWRITTEN);
+        fs::write(marker, format!("{index}\n"))
     }
 
     /// Blocks until it is done. Reads and apply continue meanwhile.

@@ -49,6 +49,7 @@ mod cluster;
 mod compaction;
 mod deferred;
 pub mod effect;
+mod erased;
 mod events;
 mod export;
 mod fallback;
@@ -87,6 +88,7 @@ pub use self::{
     export::{Export, Import},
     fallback::{
         held::HeldFallback,
+        names::in_audience as named_users,
         stream::{HandOver, HandOverPage},
         waiting::{ItemPlace, WaitingItems},
     },

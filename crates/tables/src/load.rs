@@ -79,6 +79,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             has_enough: false,
             has_records: false,
             has_rules: false,
+            erasing_apps: 0,
             has_quiet_hours: false,
             written_upto: PushId::default(),
             must_restart_deadlines: false,
@@ -114,6 +115,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.has_quiet_hours = read::<()>(&view, &keys::has_quiet_hours())?.is_some();
     view.agreed.has_records = read::<()>(&view, &keys::has_records())?.is_some();
     view.agreed.has_rules = read::<()>(&view, &keys::has_rules())?.is_some();
+    view.agreed.erasing_apps = read(&view, &keys::erasing_apps())?.unwrap_or(0);
     view.agreed.has_enough = read::<()>(&view, &keys::has_enough())?.is_some();
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
     view.agreed.written_upto = PushId(read(&view, &keys::written_upto())?.unwrap_or(0));

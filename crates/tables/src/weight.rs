@@ -166,6 +166,8 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::User(change) => match &**change {
             UserChange::SetRecord(_, _, change) => of_record(change),
             UserChange::SetRules(..) => SESSION,
+            UserChange::Erase(..) => crate::spanning::erase::TERMINALS_MAX as u64 * (SESSION + TERMINAL),
+            UserChange::Sweep(_) => ENTRY_WEIGHT_MAX,
             UserChange::ExpireCaps { limit, .. } => u64::from(*limit) * SESSION,
         },
         Body::Login(change) => of_login(change),
@@ -222,6 +224,7 @@ pub fn weight(body: &CommandBody) -> u64 {
 fn is_deletion(body: &CommandBody) -> bool {
     match body {
         CommandBody::Audited { body, .. } => is_deletion(body),
+        CommandBody::User(change) => matches!(**change, UserChange::Erase(..)),
         other => matches!(other, CommandBody::DeleteTerminals { .. }),
     }
 }

@@ -60,6 +60,8 @@ pub(super) fn text<'a>(route: &Route, body: &'a [u8]) -> Result<Cow<'a, str>, St
         .input()
         .fields()
         .filter(|field| field.is_list() && field.kind().as_message().is_some())
+        // An array of pushes that is posted as one push must not be read as its variants.
+        .filter(|field| field.full_name() != "carillon.v1.PushRequest.variants")
         .collect();
     match &lists[..] {
         [list] => Ok(format!("{{\"{}\":{text}}}", list.name()).into()),

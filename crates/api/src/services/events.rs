@@ -130,8 +130,9 @@ impl Stream {
         let began = Instant::now();
         loop {
             self.log_stream.begin_look()?;
-            let message = self.read().await?;
-            if is_first || message.missed || !message.events.is_empty() || began.elapsed() >= SILENT_MAX {
+            let (from, message) = (self.place, self.read().await?);
+            // A page of erased events is empty, but advances.
+            if is_first || message.missed || self.place != from || began.elapsed() >= SILENT_MAX {
                 return Ok(Some(message));
             }
             self.log_stream.wait().await?;

@@ -100,7 +100,11 @@ fn check_owner(
     let Some(owner) = login.claimant.take(row.as_ref().map(|row| &row.owner)) else {
         return reply(cx, admission.link, admission.request, LoginAnswer::OtherOwner);
     };
-    let before = attributes(&cx.tables, app, id);
+    let mut before = attributes(&cx.tables, app, id);
+    // A login changes only the terminal's own tags, and not those of its user's record.
+    if let Some((before, no)) = before.as_mut().zip(cx.tables.terminal_no(app, id)) {
+        before.tags = cx.tables.own_tags(no, std::mem::take(&mut before.tags));
+    }
     let after = before.as_ref().map(|attributes| login.attributes_after(attributes));
     // The row must outlast the CONNECT that follows, which may open a session.
     let soon_ms = cx.now.wall_ms + UNUSED_OWNER_KEPT_MS / 2;

@@ -49,6 +49,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::PurgeEvents => stream(cx, Feed::Events),
         PeriodicTask::IndexUsers => tables.user_index_due().map(Oldest::Undated),
         PeriodicTask::ExpireCaps => tables.caps_due(cx.now.wall_ms).map(|(at_ms, _)| Oldest::DueAt(at_ms)),
+        PeriodicTask::Erase => tables.sweep_due(cx.now.wall_ms).map(|(at_ms, _)| Oldest::DueAt(at_ms)),
         PeriodicTask::FreeNumbers => tables.numbers_due().as_ref().map(push),
         PeriodicTask::RecallHalted => tables.halted(1).first().map(|(_, halted)| push(halted)),
         PeriodicTask::Collapse => tables.collapses(1).first().map(push),

@@ -424,7 +424,7 @@ impl Dispatcher<'_> {
             }
         }
         let Message { app, kind, ref topic, publisher, .. } = *push.message;
-        let obeys_quiet_hours = publisher.is_none()
+        let obeys_quiet_hours = (publisher.is_none() || push.message.is_template())
             && (push.shown || !parts.is_empty())
             && self.obeys_quiet_hours(app, kind, push.head);
         if obeys_quiet_hours && !parts.is_empty() {

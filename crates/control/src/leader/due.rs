@@ -185,6 +185,11 @@ pub(super) fn expire_caps(cx: &Context, limit: u32) -> Option<CommandBody> {
     Some(CommandBody::User(Box::new(UserChange::ExpireCaps { app, limit })))
 }
 
+pub(super) fn sweep(cx: &Context) -> Option<CommandBody> {
+    let (_, app) = cx.tables.sweep_due(cx.now.wall_ms)?;
+    Some(CommandBody::User(Box::new(UserChange::Sweep(app))))
+}
+
 pub(super) fn index_users(cx: &Context, limit: u32) -> Option<CommandBody> {
     cx.tables.user_index_due().map(|_| CommandBody::Audience(AudienceChange::IndexUsers { limit }))
 }

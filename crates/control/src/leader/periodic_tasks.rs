@@ -36,6 +36,7 @@ pub(super) enum PeriodicTask {
     FreeNumbers,
     IndexUsers,
     ExpireCaps,
+    Erase,
     PurgePublishes,
     HandOver,
     TakeBack,
@@ -46,7 +47,7 @@ pub(super) enum PeriodicTask {
 
 impl PeriodicTask {
     /// All tasks, in the order in which a tick starts them.
-    pub(super) const ALL: [Self; 26] = [
+    pub(super) const ALL: [Self; 27] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -68,6 +69,7 @@ impl PeriodicTask {
         Self::FreeNumbers,
         Self::IndexUsers,
         Self::ExpireCaps,
+        Self::Erase,
         Self::HandOver,
         Self::TakeBack,
         Self::ContinueDeferred,
@@ -97,6 +99,7 @@ impl PeriodicTask {
             Self::FreeNumbers => "free_numbers",
             Self::IndexUsers => "index_users",
             Self::ExpireCaps => "expire_caps",
+            Self::Erase => "erase",
             Self::HandOver => "hand_over",
             Self::ContinueDeferred => "deferred_work",
             Self::ForgetHanded
@@ -138,6 +141,8 @@ impl PeriodicTask {
             }
             // Each item may be a large set.
             Self::ExpireCaps => Bounds { least: 64, doubled: 128, most: 512 },
+            // Apply limits the step by its budget.
+            Self::Erase => Bounds { least: 1, doubled: 1, most: 1 },
             Self::IndexUsers => Bounds { least: 1_024, doubled: 1_024, most: 8_192 },
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
@@ -176,6 +181,7 @@ impl PeriodicTask {
             | Self::EndLostConnections
             | Self::IndexUsers
             | Self::ExpireCaps
+            | Self::Erase
             | Self::FreeNumbers => 1_000,
             Self::SettleLost => 2_000,
             Self::RecordSeen => 60_000,

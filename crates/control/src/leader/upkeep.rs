@@ -175,6 +175,7 @@ impl Leader {
             PeriodicTask::PurgePublishes => due::purge_publishes(cx, limit).map(awaited),
             PeriodicTask::IndexUsers => due::index_users(cx, limit).map(awaited),
             PeriodicTask::ExpireCaps => due::expire_caps(cx, limit).map(awaited),
+            PeriodicTask::Erase => due::sweep(cx).map(awaited),
             PeriodicTask::FreeNumbers => due::free_numbers(cx, limit).map(awaited),
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),

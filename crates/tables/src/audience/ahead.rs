@@ -139,9 +139,13 @@ fn late(snapshot: &mut Snapshot<'_>, id: PushId, true_ms: u64) -> Result<Option<
     let Some(sets) = PushSets::open(snapshot, id)? else { return Ok(None) };
     let push = sets.id;
     let filter = read::<AudienceFilterRow>(snapshot, &keys::audience_filter(push))?.unwrap_or_default();
-    let Some((audience, message)) = filter.late.zip(read::<Message>(snapshot, &keys::payload(push))?) else {
+    let Some((mut audience, message)) = filter.late.zip(read::<Message>(snapshot, &keys::payload(push))?)
+    else {
         return Ok(None);
     };
+    if let Some(erased) = crate::erased::Erased::of(snapshot, message.app)? {
+        erased.remove_from(snapshot, push, &mut audience)?;
+    }
     let about = About { own: Some(push), ..About::message(&message, true_ms) };
     let has_local_time = localized::row(snapshot, &sets)?.is_some_and(|row| row.local_time.is_some());
     let mut resolve = |matching| {

@@ -10,7 +10,15 @@ use cluster_proto::{
 };
 
 use super::revisions;
-use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
+use crate::{
+    erased::Erased,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
 
 pub(crate) fn record(txn: &mut Txn<'_>, act: Act) -> Result<(), StoreError> {
     revisions::note(txn, &act);
@@ -32,6 +40,44 @@ fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError>
     }
     let app = if txn.level() >= Level::V0_3 { txn.read(&keys::app_name(&act.app))? } else { None };
     Ok((app, if app.is_some() { act.shelf } else { Shelf::Routine }))
+}
+
+/// Returns the app of a routine record, given the owner of its shelf. Only such records name users.
+pub(super) fn routine_app(
+    tables: &impl Read,
+    owner: Option<AppId>,
+    row: &AuditRow,
+) -> Result<Option<AppId>, StoreError> {
+    match owner {
+        _ if row.act.shelf != Shelf::Routine => Ok(None),
+        Some(app) => Ok(Some(app)),
+        None => read(tables, &keys::app_name(&row.act.app)),
+    }
+}
+
+/// Replaces an app's erased users in the records of a routine shelf, from an ordinal on and as far as the budget allows.
+/// Returns the ordinal at which to continue.
+pub(crate) fn redact(
+    txn: &mut Txn<'_>,
+    (app, erased): (AppId, Erased),
+    owner: Option<AppId>,
+    from: u64,
+) -> Result<Option<u64>, StoreError> {
+    let count: u64 = txn.read(&keys::audit_count(owner, Shelf::Routine))?.unwrap_or(0);
+    for ordinal in from.max(count.saturating_sub(RECORDS_MAX))..count {
+        if txn.budget.is_spent() {
+            return Ok(Some(ordinal));
+        }
+        txn.budget.charge(2);
+        let key = keys::audit(owner, Shelf::Routine, ordinal);
+        if let Some(mut row) = txn.read::<AuditRow>(&key)?
+            && routine_app(txn, owner, &row)? == Some(app)
+            && erased.redact_record(txn, &mut row)?
+        {
+            txn.put(key, &row);
+        }
+    }
+    Ok(None)
 }
 
 /// Keeps the shelves of an app that is being removed, and makes room for them by deleting up to `limit` records of the

@@ -95,7 +95,12 @@ fn merged(
     }
     while rows.len() < limit {
         let next = if is_newest_first { heads.pop_last() } else { heads.pop_first() };
-        let Some((_, (row, place, rest))) = next else { break };
+        let Some((_, (mut row, place, rest))) = next else { break };
+        if let Some(app) = super::audit::routine_app(tables, place.0, &row)?
+            && let Some(erased) = crate::erased::Erased::of(tables, app)?
+        {
+            erased.redact_record(tables, &mut row)?;
+        }
         rows.push(row);
         heads.extend(head(place, rest)?);
     }

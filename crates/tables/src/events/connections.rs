@@ -72,6 +72,15 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
+/// Forgets a terminal's connection, so that its end is not recorded.
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, terminal: &TerminalId) -> Result<(), StoreError> {
+    if let Some(open) = txn.read::<OpenConnection>(&keys::open_connection(app, terminal))? {
+        txn.delete(keys::open_connection(app, terminal));
+        txn.delete(keys::open_at(open.edge, open.incarnation, app, terminal));
+    }
+    Ok(())
+}
+
 /// The end of a connection that its edge has not reported.
 fn unwitnessed(is_lost: bool) -> End {
     End { reason: if is_lost { "edge-lost" } else { "taken-over" }.to_owned(), code: 0 }

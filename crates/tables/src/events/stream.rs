@@ -3,6 +3,8 @@
 //! Each event is one row. Ids ascend but are not consecutive, and they jump after a restore, so that no id is ever used
 //! for two events.
 
+use std::ops::Range;
+
 use cluster_proto::{
     AppId, NodeId, TerminalId,
     event::{Event, EventCount, What},
@@ -13,6 +15,7 @@ use cluster_proto::{
 use crate::{
     Applied, Tables, app,
     cluster::restoration::gaps,
+    erased::Erased,
     receipts::PageLimits,
     storage::{
         db::{Read, read},
@@ -25,6 +28,8 @@ use crate::{
 
 /// The maximum bytes of events that one command removes, because it has to read them.
 const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
+/// Reading this many bytes of an event costs as much as a row. Apply depends on this.
+const BYTES_PER_ROW: usize = 2_048;
 
 /// A page of an app's event stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,7 +128,7 @@ fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Resul
     let mut page = EventPage { has_missed: after < upto, lost, upto, ..EventPage::default() };
     // A page ends before a gap, and the next one reports it.
     let next_gap = gaps(tables)?.into_iter().map(|gap| gap.event).find(|gap| *gap > upto);
-    let mut len = 0;
+    let (mut len, erased) = (0, Erased::of(tables, app)?);
     if page.upto < last {
         let end = keys::event(app, next_gap.unwrap_or(last + 1));
         tables.scan(&keys::event(app, page.upto + 1), end, &mut |key, bytes| {
@@ -132,12 +137,19 @@ fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Resul
                 page.events.len() >= limits.rows || (len > limits.bytes && !page.events.is_empty());
             if !page.has_more {
                 page.upto = id_in(key)?;
-                page.events.push((page.upto, Event::decode(key, bytes)?));
+                let event = Event::decode(key, bytes)?;
+                if !erased.map_or(Ok(false), |erased| erased.has_event(tables, page.upto, &event.terminal))? {
+                    page.events.push((page.upto, event));
+                }
             }
             Ok(!page.has_more)
         })?;
     }
     page.has_more |= next_gap.is_some();
+    if !page.has_more {
+        // The newest events may be erased.
+        page.upto = page.upto.max(last);
+    }
     Ok(page)
 }
 
@@ -165,6 +177,35 @@ pub(crate) fn append(
     txn.insert_bytes(key, bytes);
     txn.put(keys::event_count(app), &count);
     Ok(())
+}
+
+/// Removes the erased events among `ids`, as far as the budget allows. Returns the id at which to continue.
+pub(crate) fn remove_erased(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    erased: Erased,
+    ids: Range<u64>,
+) -> Result<Option<u64>, StoreError> {
+    let (mut removed, mut next, mut rows) = (Vec::new(), None, 0);
+    let (tables, rows_max) = (&*txn, txn.budget.items(1).max(1));
+    tables.scan(&keys::event(app, ids.start), keys::event(app, ids.end), &mut |key, bytes| {
+        let id = id_in(key)?;
+        if rows >= rows_max {
+            next = Some(id);
+        } else if erased.has_event(tables, id, &Event::decode(key, bytes)?.terminal)? {
+            removed.push((Key::from(key), (key.len() + bytes.len()) as u64));
+        }
+        rows += 2 + bytes.len() / BYTES_PER_ROW;
+        Ok(next.is_none())
+    })?;
+    txn.budget.charge(rows);
+    if !removed.is_empty() && app::exists(txn, app)? {
+        let mut count = count(txn, app)?;
+        count.bytes = count.bytes.saturating_sub(removed.iter().map(|(_, len)| len).sum());
+        txn.put(keys::event_count(app), &count);
+    }
+    removed.into_iter().for_each(|(key, _)| txn.delete(key));
+    Ok(next)
 }
 
 /// Removes the oldest events of each stream that has events from before `before_ms` or exceeds `bytes_max`.

@@ -154,7 +154,7 @@ fn process(
     users.await_last_chance(txn, &push, &deadline, &mut row, &mut by_state)?;
     quiet::postpone(txn, &push, (&deadline, &mut row), (&mut by_state, &users), local_minutes)?;
     outage::postpone(txn, &push, (&deadline, due_ms), &mut row, (&mut by_state, &users))?;
-    users.admit(txn, &push, &mut by_state)?;
+    users.admit(txn, &selection, &mut by_state)?;
     stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
     match rest.next() {
         Some(next) => {

@@ -9,6 +9,7 @@ use cluster_proto::{Audience, PushId, fallback::NamedUsers};
 use roaring::RoaringBitmap;
 
 use crate::{
+    erased::Erased,
     push::{deadlines, sets::PushSets},
     storage::{
         db::{Read, read},
@@ -23,7 +24,7 @@ use crate::{
 const ROW_LEN: u32 = 256;
 
 /// Returns the users all of whose devices an audience selects, whatever those are.
-pub(crate) fn in_audience(audience: &Audience) -> BTreeSet<String> {
+pub fn in_audience(audience: &Audience) -> BTreeSet<String> {
     match audience {
         Audience::Aliases(names) => names.iter().cloned().collect(),
         Audience::Or(members) => members.iter().flat_map(in_audience).collect(),
@@ -63,9 +64,10 @@ pub(super) fn split_off(numbers: &mut RoaringBitmap) -> RoaringBitmap {
 /// Returns the names for which these numbers stand.
 pub(super) fn of(
     tables: &impl Read,
-    push: PushId,
+    push: &PushSets,
     numbers: &RoaringBitmap,
 ) -> Result<Vec<(u32, String)>, StoreError> {
+    let (app, push) = (push.row.app, push.id);
     let count = if numbers.is_empty() { 0 } else { count(tables, push)?.unwrap_or(0) };
     let indexes: Vec<_> =
         numbers.iter().map(|no| no - NO_TERMINAL_FIRST).filter(|index| *index < count).collect();
@@ -77,5 +79,29 @@ pub(super) fn of(
             |index: &u32| Some((NO_TERMINAL_FIRST + index, names.get((index % ROW_LEN) as usize)?.clone()));
         found.extend(of_row.iter().filter_map(name).filter(|(_, name)| !name.is_empty()));
     }
+    if let Some(erased) = if found.is_empty() { None } else { Erased::of(tables, app)? } {
+        for (no, name) in std::mem::take(&mut found) {
+            found.extend((!erased.has_user(tables, push, &name)?).then_some((no, name)));
+        }
+    }
     Ok(found)
+}
+
+/// Empties the erased names of a push, and returns how many names it has.
+pub(crate) fn remove_erased(txn: &mut Txn<'_>, push: PushId, erased: Erased) -> Result<usize, StoreError> {
+    let mut count = 0;
+    // The first key is that of the count.
+    for key in txn.keys(&keys::fallback_per_user(push), usize::MAX)?.into_iter().skip(1) {
+        let (NamedUsers(mut names), mut is_changed) = (txn.read(&key)?.unwrap_or_default(), false);
+        for name in &mut names {
+            if erased.has_user(txn, push, name)? {
+                (*name, is_changed) = (String::new(), true);
+            }
+        }
+        count += names.len();
+        if is_changed {
+            txn.put(key, &NamedUsers(names));
+        }
+    }
+    Ok(count)
 }

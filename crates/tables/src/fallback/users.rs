@@ -16,12 +16,8 @@ use roaring::{MultiOps as _, RoaringBitmap};
 use super::{names, selection::Selection, stream};
 use crate::{
     push::{
-        by_user::ByUser,
-        deadlines::AFTER_RELEASE,
-        enough, local_time,
-        recipients::Recipients,
-        sets::PushSets,
-        wake_sets::WakeSet,
+        by_user::ByUser, deadlines::AFTER_RELEASE, enough, local_time, recipients::Recipients,
+        sets::PushSets, wake_sets::WakeSet,
     },
     storage::{
         db::{Read, read},
@@ -87,7 +83,7 @@ impl Users {
         }
         // A push that was replaced while it waited for a device has no terminal that could say so.
         if push.row.audience_len > 0 || push.row.replaced_by.is_none() {
-            candidates.extend(names::of(tables, push.id, named)?);
+            candidates.extend(names::of(tables, push, named)?);
         }
         let all: RoaringBitmap = candidates.iter().map(|(no, _)| *no).collect();
         let mut users = Self::unreached(tables, selection, candidates)?;
@@ -99,12 +95,8 @@ impl Users {
             push.id,
             &users.0.values().map(|user| user.number).collect(),
         )?;
-        for (alias, user) in &mut users.0 {
-            if handed.contains(user.number) {
-                user.candidates &= &reopened;
-            } else if !user.candidates.is_disjoint(named) && !needs_name(tables, selection, alias, user)? {
-                user.candidates -= named;
-            }
+        for user in users.0.values_mut().filter(|user| handed.contains(user.number)) {
+            user.candidates &= &reopened;
         }
         users.0.retain(|_, user| !user.candidates.is_empty());
         let kept = users.0.values().map(|user| &user.candidates).union();
@@ -234,22 +226,29 @@ impl Users {
     pub(super) fn admit(
         self,
         txn: &mut Txn<'_>,
-        push: &PushSets,
+        selection: &Selection<'_>,
         by_state: &mut Vec<(u8, TerminalSet)>,
     ) -> Result<(), StoreError> {
+        let push = selection.push;
+        decide_unreleased(txn, push, by_state)?;
         if self.0.is_empty() {
             return Ok(());
         }
         let left = stream::union(by_state).into_bitmap();
         let (mut surplus, mut numbers, mut named) = (RoaringBitmap::new(), RoaringBitmap::new(), Vec::new());
-        for (alias, User { mut number, candidates, .. }) in self.0 {
-            let Some(first) = (&candidates & &left).min() else { continue };
+        for (alias, mut user) in self.0 {
+            let Some(first) = (&user.candidates & &left).min() else { continue };
             if !TerminalNo(first).is_registered() {
-                number = users::reserve_number(txn, push.row.app, &alias)?;
-                named.push((first, number));
+                // Decided last, because the user may sign out while the candidates wait.
+                if !needs_name(txn, selection, &alias, &user)? {
+                    surplus.insert(first);
+                    continue;
+                }
+                user.number = users::reserve_number(txn, push.row.app, &alias)?;
+                named.push((first, user.number));
             }
-            numbers.insert(number);
-            surplus.extend(candidates.iter().filter(|no| *no != first));
+            numbers.insert(user.number);
+            surplus.extend(user.candidates.iter().filter(|no| *no != first));
         }
         numbers.remove(users::column::NO_USER);
         WakeSet::HandedOverUsers.add(txn, push.id, &numbers)?;
@@ -257,6 +256,28 @@ impl Users {
         stream::remove(by_state, &(surplus | held_out | capped).into());
         Ok(())
     }
+}
+
+/// Applies the variants and caps to the terminals that were in no wave, such as offline ones of a now-or-never push. This
+/// concerns a fallback per terminal too.
+fn decide_unreleased(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    by_state: &mut Vec<(u8, TerminalSet)>,
+) -> Result<(), StoreError> {
+    if push.row.release.is_none() || by_state.is_empty() {
+        return Ok(());
+    }
+    let by_user = ByUser::of(txn, push)?;
+    if by_user.is_used() {
+        let mut terminals = stream::union(by_state).into_bitmap();
+        names::split_off(&mut terminals);
+        let persons =
+            users::column::persons(txn, push.row.app, &(&terminals - push.released(txn, &terminals)?))?;
+        let (held_out, capped) = by_user.decide(txn, push, persons)?;
+        stream::remove(by_state, &(held_out | capped).into());
+    }
+    Ok(())
 }
 
 /// Returns whether a user is handed over by name, because no device can stand for the user.
@@ -269,7 +290,8 @@ fn needs_name(
     let signed_out = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LoggedOut))?;
     let left = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LeftAudience))?;
     for no in &user.addressed - signed_out - left {
-        if selection.has_same_user(tables, TerminalNo(no))? {
+        // A late audience was selected after the name's deadline had been queued.
+        if selection.row.selected_at.is_none() || selection.has_same_user(tables, TerminalNo(no))? {
             return Ok(false);
         }
     }
@@ -306,11 +328,12 @@ pub(super) fn to_post(
         return Ok(all);
     }
     // A user who has left the terminal since the deadline is still unreached.
-    let mut without_device = names::of(tables, push.id, &named)?;
+    let mut without_device = names::of(tables, push, &named)?;
     for (no, former) in Recipients::of(tables, push, terminals)?.departed {
         let is_handed_over =
             !WakeSet::HandedOverUsers.among(tables, push.id, &[former.user].into())?.is_empty();
-        without_device.extend(is_handed_over.then_some((no, former.alias)));
+        // An erased user has no name.
+        without_device.extend((is_handed_over && !former.alias.is_empty()).then_some((no, former.alias)));
     }
     for (no, alias) in without_device {
         if !has_opted_out(tables, selection, &alias)? {

@@ -31,10 +31,13 @@ impl ByUser {
         })
     }
 
+    pub(crate) fn is_used(&self) -> bool {
+        !self.variants.0.is_empty() || !self.caps.is_empty()
+    }
+
     /// Returns how many rows of users a step may read, or `None` if the push needs none.
     pub(super) fn rows_per_step(&self, txn: &Txn<'_>) -> Option<usize> {
-        let is_used = !self.variants.0.is_empty() || !self.caps.is_empty();
-        is_used.then(|| txn.agreed.step_rows.div_ceil(BUDGET_PART) as usize)
+        self.is_used().then(|| txn.agreed.step_rows.div_ceil(BUDGET_PART) as usize)
     }
 
     /// Returns the first pending terminal for which a step that begins at `from` has no room.
@@ -77,7 +80,7 @@ impl ByUser {
         push: &mut PushSets,
         mut pending: RoaringBitmap,
     ) -> Result<RoaringBitmap, StoreError> {
-        if self.rows_per_step(txn).is_none() {
+        if !self.is_used() {
             return Ok(pending);
         }
         let persons = column::persons(txn, push.row.app, &pending)?;

@@ -11,6 +11,7 @@ use cluster_proto::{
 use fabric_core::subscriptions::filter;
 
 use super::{
+    erasure::{self, UserFilter},
     labels, provenance, scheduled,
     sets::{Counts, Home, PushSets},
     status::{PushRecord, record},
@@ -18,6 +19,7 @@ use super::{
 };
 use crate::{
     Tables,
+    erased::Erased,
     storage::{
         bundle::StoredPush,
         db::{Snapshot, first_not_early, read},
@@ -51,6 +53,8 @@ pub struct PushQuery {
     pub labels: Vec<PushLabel>,
     /// A terminal that must be in the audience.
     pub terminal: Option<TerminalNo>,
+    /// A user who must be named by the audience, or have had a device in it. Ignored with `terminal`.
+    pub user: Option<String>,
     /// An application receipt that `terminal` must have reported.
     pub reported: Option<AppReceipt>,
     /// The only ids to consider, in ascending order.
@@ -85,8 +89,10 @@ pub struct FoundPush {
     pub record: PushRecord,
     /// The number of terminals in each state.
     pub counts: Counts,
-    /// The state of [`PushQuery::terminal`].
+    /// The state of [`PushQuery::terminal`], or of `device`.
     pub state: Option<State>,
+    /// The device of [`PushQuery::user`] that got furthest.
+    pub device: Option<TerminalNo>,
     /// The result of [`PushQuery::preview`], or empty.
     pub preview: String,
 }
@@ -136,6 +142,12 @@ impl Tables {
                 last: None,
                 last_sender: None,
                 level,
+                erased: Erased::of(tables, query.app)?,
+                user: query
+                    .user
+                    .as_deref()
+                    .map(|alias| UserFilter::new(tables, query.app, alias))
+                    .transpose()?,
             };
             search.run(oldest, end).map(|()| search.found)
         }))
@@ -159,6 +171,8 @@ struct Search<'a, F> {
     /// The last result of [`Self::sender`], which holds for the rest of its bundle.
     last_sender: Option<(Home, Sender)>,
     level: Level,
+    erased: Option<Erased>,
+    user: Option<UserFilter<'a>>,
 }
 
 impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
@@ -256,7 +270,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         }
         let id = sets.id;
         let counts = sets.counts();
-        let mut state = None;
+        let (mut state, mut device) = (None, None);
         if let Some(no) = self.query.terminal {
             self.work += if matches!(sets.row.audience, AudienceRow::Broad(_)) { WORK_OF_A_BLOCK } else { 0 };
             state = sets.state_of(self.tables, no)?;
@@ -265,8 +279,15 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
             {
                 return Ok(None);
             }
+        } else if let Some(user) = &self.user {
+            self.work += if sets.is_broad() { WORK_OF_A_BLOCK } else { WORK_OF_A_READ };
+            let Some(found) = user.device_in(self.tables, &sets)? else { return Ok(None) };
+            (device, state) = found.unzip();
         }
-        if state.is_some() != self.query.terminal.is_some() || !(self.is_wanted)(&counts, state) {
+        if (state.is_none() && self.query.terminal.is_some())
+            || !(self.is_wanted)(&counts, state)
+            || erasure::is_hidden(self.tables, self.erased, &sets)?
+        {
             return Ok(None);
         }
         self.work += 2 * WORK_OF_A_READ + sets.row.size / PAYLOAD_BYTES_PER_WORK;
@@ -280,7 +301,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         Ok(message.map(|message| {
             let preview = self.query.preview.map(|preview| preview(&message)).unwrap_or_default();
             let record = record(sets.row, Message { payload: Default::default(), ..message }, labels);
-            FoundPush { id, record, counts, state, preview }
+            FoundPush { id, record, counts, state, device, preview }
         }))
     }
 }

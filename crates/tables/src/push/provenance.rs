@@ -39,7 +39,12 @@ impl Tables {
     /// Returns where a push comes from. A wave's id stands for its whole push.
     pub fn push_source(&self, push: PushId) -> Option<PushSource> {
         self.ask_push(push, |view, push| {
-            let provenance = push.provenance(view)?;
+            let mut provenance = push.provenance(view)?;
+            if let Some((erased, provenance)) =
+                super::erasure::unfinished(view, push.row.app)?.zip(provenance.as_mut())
+            {
+                erased.redact_provenance(view, push.id, provenance)?;
+            }
             let filter: Option<AudienceFilterRow> = match push.row.release {
                 Some(_) => read(view, &keys::audience_filter(push.id))?,
                 None => None,

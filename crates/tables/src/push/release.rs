@@ -187,7 +187,8 @@ pub(crate) fn release_if_immediate(
     }
     let by_user = ByUser::of(txn, &sets)?;
     if by_user.first_beyond_step(txn, &sets, 0)?.is_some() {
-        return Ok(());
+        // The offline terminals are in no wave, so all share one deadline.
+        return if is_online_only { deadlines::start(txn, &sets, Slice::All) } else { Ok(()) };
     }
     let localized = localized::row(txn, &sets)?;
     let filter = match txn.level() >= Level::V0_4 {
@@ -422,7 +423,9 @@ fn advance(
     let filter = AudienceFilter::new(txn, sets, resolve)?;
     let by_user = ByUser::of(txn, sets)?;
     let rows_max = by_user.rows_per_step(txn);
-    let writer = WaveWriter { filter, by_user, localized: localized.as_ref(), is_online_only: false };
+    let is_online_only =
+        by_user.is_used() && sets.provenance(txn)?.is_some_and(|it| it.request.is_now_or_never);
+    let writer = WaveWriter { filter, by_user, localized: localized.as_ref(), is_online_only };
     let size_min = sets.row.audience_len.div_ceil(writer.steps_max()).max(1);
     if let Some((local, ttl_ms)) = local {
         return advance_by_zone(

@@ -11,7 +11,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
-    labels,
+    erasure, labels,
     sets::{Counts, PushSets},
 };
 use crate::{
@@ -62,6 +62,9 @@ impl Tables {
     pub fn push(&self, push: PushId) -> Option<PushRecord> {
         self.ask(|view| {
             let Some(push) = PushSets::open(view, push)? else { return Ok(None) };
+            if erasure::is_hidden(view, erasure::unfinished(view, push.row.app)?, &push)? {
+                return Ok(None);
+            }
             let message = push.message(view)?;
             let (id, row) = (push.id, PushRow { expires_at_ms: push.expires_at_ms(), ..push.row });
             let labels = if view.agreed.has_labels { labels::of(view, id)? } else { PushLabels::default() };

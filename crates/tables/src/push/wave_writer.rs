@@ -69,7 +69,9 @@ impl WaveWriter<'_> {
         if pending.is_empty() {
             return Ok(());
         }
-        deadlines::start(txn, sets, slice)?;
+        if !self.is_online_only {
+            deadlines::start(txn, sets, slice)?;
+        }
         if self.localized.is_some() {
             let expires_at_ms = sets.row.expires_at_ms;
             return self.write_by_text(txn, sets, pending, expires_at_ms).map(drop);

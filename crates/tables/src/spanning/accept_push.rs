@@ -112,8 +112,14 @@ pub(crate) fn accept_with(
     let is_per_user =
         fallback.is_some() && rules::of(txn, app)?.is_some_and(|rules| rules.is_fallback_per_user);
     let named = is_per_user.then(|| names::in_audience(&push.audience));
-    // Caps are applied to waves.
+    // Caps are applied to waves. One may be set before a later stage, which only stored members can release in steps.
+    let has_stages = push
+        .options
+        .release
+        .as_ref()
+        .is_some_and(|plan| matches!(plan.pace, Pace::Stages { .. } | Pace::StagesOfReached { .. }));
     let is_localized = is_template
+        || (has_stages && category.is_some() && txn.level() >= cluster_proto::Level::V0_4)
         || !(texts.is_empty() && variants.is_empty() && local_time.is_none())
         || !rules::caps(txn, app, category.as_deref())?.is_empty();
     let localized = is_localized.then(|| Localized::new(texts, variants, local_time, push.ttl_ms));

@@ -125,11 +125,20 @@ impl Step {
                 if txn.is_young(id) {
                     return Ok(false);
                 }
-                self.remove_from(txn, &bundle, settled_before_ms)?;
+                self.remove_from(txn, &bundle, settled_before_ms, None)?;
             }
             Some(StoredPush::Bundle(_)) | None => {}
         }
         Ok(true)
+    }
+
+    /// Removes one settled push. If it is in a bundle, that must be filed and have its messages apart.
+    pub(super) fn remove_only(&mut self, txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
+        match txn.find_push(id)? {
+            Some(StoredPush::Row(row)) => remove_alone(txn, &PushSets::of_row(id, row)).map(drop),
+            Some(StoredPush::Bundle(bundle)) => self.remove_from(txn, &bundle, u64::MAX, Some(id)),
+            None => Ok(()),
+        }
     }
 
     /// The messages of the pushes that stay get rows of their own, unless one of them is about to follow. So one offline
@@ -139,11 +148,13 @@ impl Step {
         txn: &mut Txn<'_>,
         bundle: &Bundle,
         settled_before_ms: u64,
+        only: Option<PushId>,
     ) -> Result<(), StoreError> {
         let settled_before =
             |slot: &Slot, ms: u64| bundle.settled_at_ms(slot).is_some_and(|at_ms| at_ms < ms);
-        let (due, kept): (Vec<_>, Vec<_>) =
-            bundle.slots().partition(|(_, slot)| settled_before(slot, settled_before_ms));
+        let (due, kept): (Vec<_>, Vec<_>) = bundle.slots().partition(|(id, slot)| {
+            only.is_none_or(|only| only == *id) && settled_before(slot, settled_before_ms)
+        });
         let Some(&(last, _)) = due.last() else { return Ok(()) };
         let mut index_rows = 0;
         let has_reports = bundle.row().targets.iter().any(|target| target.reported != 0);

@@ -234,6 +234,9 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::wakes_by_default(app));
         txn.delete(keys::fallback_gate(app));
         txn.delete(keys::rules(app));
+        if crate::erased::Erased::of(txn, app)?.is_none() {
+            txn.delete(keys::sweep(app));
+        }
     }
     if txn.agreed.has_wakes {
         txn.delete(keys::wake_app(app));

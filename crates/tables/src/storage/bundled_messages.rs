@@ -87,13 +87,17 @@ impl BundledMessages {
 
 /// Returns a row with only the records of one push.
 pub(super) fn extract(key: &[u8], row: &[u8], id: PushId) -> Result<Vec<u8>, StoreError> {
-    let message = find(key, row, id)?;
-    let mut alone = BundledMessages::with_capacity(message.size());
-    alone.append(id, NewMessage::Decoded(&message));
-    if let Some(provenance) = find_provenance(key, row, id)? {
-        alone.append_provenance(id, &provenance);
+    Ok(alone(id, &find(key, row, id)?, find_provenance(key, row, id)?.as_ref()))
+}
+
+/// Returns the row of one push.
+pub(crate) fn alone(id: PushId, message: &Message, provenance: Option<&Provenance<'_>>) -> Vec<u8> {
+    let mut row = BundledMessages::with_capacity(message.size());
+    row.append(id, NewMessage::Decoded(message));
+    if let Some(provenance) = provenance {
+        row.append_provenance(id, provenance);
     }
-    Ok(alone.into_bytes())
+    row.into_bytes()
 }
 
 /// Decodes the provenance of a push, if it has one.

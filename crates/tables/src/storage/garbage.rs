@@ -2,6 +2,8 @@
 //!
 //! RocksDB compacts a level only when writes have filled it. Without writes, deleted rows would stay on disk forever.
 
+use std::time::{Duration, SystemTime};
+
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 
 use super::{db::Db, error::StoreError, keys::Family};
@@ -62,6 +64,13 @@ impl Db {
         let size =
             |family| Ok(self.disk_usage(family)? + self.property(family, "rocksdb.cur-size-all-mem-tables")?);
         Family::ALL.into_iter().map(size).sum()
+    }
+
+    /// Returns when the oldest open snapshot was taken, rounded down to a second.
+    pub(crate) fn oldest_reader(&self) -> Result<Option<SystemTime>, StoreError> {
+        let seconds =
+            self.rocks.property_int_value("rocksdb.oldest-snapshot-time")?.filter(|seconds| *seconds > 0);
+        Ok(seconds.map(|seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)))
     }
 
     /// Splits a family into key ranges of about [`RANGE_LEN`] bytes.

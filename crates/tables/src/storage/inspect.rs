@@ -40,6 +40,18 @@ impl Tables {
         })
     }
 
+    /// Returns the keys of the rows that contain a text in their key or value. Reads the whole database.
+    pub fn rows_containing(&self, text: &str) -> Result<Vec<Vec<u8>>, StoreError> {
+        let has_text = |bytes: &[u8]| bytes.windows(text.len()).any(|part| part == text.as_bytes());
+        self.scan_all(|snapshot| {
+            let mut found = Vec::new();
+            snapshot.for_each(|key, value| {
+                found.extend((has_text(key) || has_text(value)).then(|| key.to_vec()))
+            })?;
+            Ok(found)
+        })
+    }
+
     /// Counts all rows. Reads the whole database.
     pub fn row_count(&self) -> Result<usize, StoreError> {
         self.scan_all(|snapshot| {

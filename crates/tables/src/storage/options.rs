@@ -43,8 +43,13 @@ const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.F
 /// The size of a memtable's Bloom filter, as a fraction of the memtable.
 const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 
+/// Starts a new manifest with each change of the files. An old one has the first and last key of deleted files, which may
+/// name an erased user.
+const FRESH_MANIFESTS: &str = "max_manifest_file_size=1;max_manifest_space_amp_pct=0";
+
 pub(super) fn database() -> Options {
-    let mut options = Options::default();
+    let mut options =
+        Options::default().get_options_from_string(FRESH_MANIFESTS).expect("RocksDB has these options");
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // Without a WAL, all families must be flushed together, or a restart would find them at different positions.

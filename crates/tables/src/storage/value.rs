@@ -103,6 +103,8 @@ stored! {
     cluster_proto::fallback::NamedUsers => "named users",
     cluster_proto::totals::TotalsRow => "totals of a campaign",
     cluster_proto::totals::DayRow => "counts of a day",
+    cluster_proto::erasure::ErasedRow => "erasure",
+    cluster_proto::erasure::SweepRow => "progress of erasures",
     cluster_proto::rows::FormerUser => "former user",
     cluster_proto::profile::Profile => "profile",
     cluster_proto::profile::ProfileDefaults => "profile defaults",

@@ -54,6 +54,11 @@ impl Tables {
         })
     }
 
+    /// Returns whether the general list has an alias, and the categories whose lists have it.
+    pub fn opt_outs_of_user(&self, app: AppId, alias: &str) -> (bool, BTreeSet<String>) {
+        self.ask(|view| Ok((has_alias(view, app, alias)?, categories::of_alias(view, app, alias)?)))
+    }
+
     /// Returns those of the terminals that the general list matches.
     pub fn opted_out(&self, app: AppId, terminals: &TerminalSet) -> TerminalSet {
         self.opted_out_of(app, None, terminals)

@@ -299,6 +299,9 @@ pub(crate) fn remove(
             txn.delete(keys::logged_out_at(*no));
             txn.delete(keys::sign_in(*no));
         }
+        if txn.level() >= Level::V0_4 && txn.get(&keys::last_event_of_former_user(*no))?.is_some() {
+            txn.delete(keys::last_event_of_former_user(*no));
+        }
         wake_address::forget(txn, app, *no)?;
         if txn.agreed.has_fallbacks {
             txn.delete(keys::user_left(*no));

@@ -16,6 +16,7 @@ pub mod localized;
 pub mod logins;
 mod mqtt;
 mod operations;
+pub mod people;
 mod profiles;
 pub mod reach;
 mod settings;

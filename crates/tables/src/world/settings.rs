@@ -32,7 +32,11 @@ pub(super) fn changes(tables: &Tables, turn: u64) -> Vec<CommandBody> {
         })),
         _ => CommandBody::SetNodeHosts(NodeId(1), vec![format!("node-{turn}.example")]),
     };
-    std::iter::once(own).chain(fallback_limit(tables, turn).map(CommandBody::Fallback)).collect()
+    let people = (0..3).map(|step| super::people::change(3 * turn + step, tables.view().head.at_ms));
+    std::iter::once(own)
+        .chain(fallback_limit(tables, turn).map(CommandBody::Fallback))
+        .chain(people)
+        .collect()
 }
 
 fn fallback_limit(tables: &Tables, turn: u64) -> Option<FallbackChange> {

@@ -49,6 +49,9 @@ pub(super) struct PushesArgs {
     /// Only pushes whose audience includes this terminal
     #[arg(long, value_name = "ID")]
     terminal: Option<String>,
+    /// Only pushes that named this user, or were for one of the user's devices
+    #[arg(long, value_name = "ALIAS", conflicts_with = "terminal")]
+    user: Option<String>,
     /// Only pushes with a terminal in this state (expired), or that meet a condition ('pending=0', 'dropped>1%')
     ///
     /// With --terminal, a state without a comparison refers to that terminal.
@@ -113,6 +116,7 @@ pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -
         vec!["PUSH", "ACCEPTED", "TOPIC", "AUDIENCE", "DELIVERED", "SENT", "PENDING", "OTHER", "LABELS"];
     columns.extend(args.terminal.as_ref().map(|_| "TERMINAL"));
     columns.extend(["DUE", "SENDER", "TO", "TEXT"]);
+    level::require(cluster_proto::Level::V0_4, &[("--user", args.user.is_some())], client).await?;
     let mut request = admin::ListPushesRequest {
         app: client.app.clone(),
         since_ms: args.since.unwrap_or_default(),
@@ -122,6 +126,7 @@ pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -
         topic: args.topic.unwrap_or_default(),
         labels: args.labels.iter().map(PushLabel::to_string).collect(),
         terminal: args.terminal.unwrap_or_default(),
+        user: args.user.unwrap_or_default(),
         state: args.state.unwrap_or_default(),
         idempotency_key: args.idempotency_key.unwrap_or_default(),
         before: args.before.unwrap_or_default(),
@@ -221,7 +226,7 @@ pub(super) async fn campaign(
 ) -> Result<(), Failure> {
     let (cancels, wake) = (recall_wakes.is_some(), recall_wakes == Some(true));
     let request = admin::CampaignRequest { app: client.app.clone(), label: label.to_string(), wake };
-    let admin::CampaignStatus { pushes, unsettled, status, .. } = if cancels {
+    let admin::CampaignStatus { pushes, unsettled, status, purged_pushes } = if cancels {
         client.call(request, rpc!(archive.cancel_campaign)).await?
     } else {
         client.call(request, rpc!(archive.campaign)).await?
@@ -229,8 +234,7 @@ pub(super) async fn campaign(
     let is_recalled = status.as_ref().is_some_and(|status| status.recalled);
     let sums = PushStatus::from(status.unwrap_or_default());
     let status = sums_json(&sums);
-    let json =
-        json!({ "label": label.to_string(), "pushes": pushes, "unsettled": unsettled, "status": status });
+    let json = json!({ "label": label.to_string(), "pushes": pushes, "purged_pushes": purged_pushes, "unsettled": unsettled, "status": status });
     out.result(&json, || {
         let es = if pushes == 1 { "" } else { "es" };
         let done = if cancels || is_recalled { " is recalled" } else { "" };

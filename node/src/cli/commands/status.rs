@@ -145,6 +145,7 @@ pub(super) async fn explain(args: ExplainArgs, client: &mut Client, out: &mut Ou
         offline_since_ms: Some(answer.offline_since_ms).filter(|since| *since != 0),
         owed_before: answer.owed_before,
         language: answer.language,
+        variant: answer.variant,
         release_at_ms: Some(answer.release_at_ms).filter(|at_ms| *at_ms != 0),
         quiet_until_ms: Some(answer.quiet_until_ms).filter(|until| *until != 0),
         revoked: answer.revoked,
@@ -174,6 +175,8 @@ struct Explained {
     owed_before: u64,
     #[serde(skip_serializing_if = "String::is_empty")]
     language: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    variant: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     release_at_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]

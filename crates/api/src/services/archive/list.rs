@@ -42,6 +42,13 @@ impl Services {
         if asked.labels.len() > LABELS_MAX {
             return Err(validate::too_much("labels", asked.labels.len(), LABELS_MAX, "labels"));
         }
+        if !asked.user.is_empty() && !asked.terminal.is_empty() {
+            return Err(validate::wrong(
+                Reason::FieldsConflict,
+                "user",
+                "give a user or a terminal, not both",
+            ));
+        }
         let label = |(at, text): (_, &String)| validate::push_label(&format!("labels[{at}]"), text);
         let mut query = PushQuery {
             app,
@@ -51,6 +58,7 @@ impl Services {
             topic: given(asked.topic).map(topic_filter).transpose()?,
             labels: asked.labels.iter().enumerate().map(label).collect::<Result<_, _>>()?,
             kind: kind(asked.kind)?,
+            user: given(asked.user),
             needs_audience: condition.is_some(),
             preview: preview::for_caller(caller),
             ..PushQuery::default()
@@ -129,7 +137,7 @@ impl Listing {
 }
 
 pub(super) fn listed(tables: &Tables, push: FoundPush, log_index: u64) -> admin::ListedPush {
-    let FoundPush { id, record, counts, state, preview } = push;
+    let FoundPush { id, record, counts, state, preview, .. } = push;
     let mut status = pushes::response(tables, id, &record, &counts, log_index);
     status.to_cut |= status.to.len() > TO_LEN_MAX;
     status.to.truncate(status.to.floor_char_boundary(TO_LEN_MAX));

@@ -9,6 +9,7 @@ mod campaigns;
 mod condition;
 mod funnel;
 mod list;
+mod overview;
 pub(super) mod preview;
 mod timeline;
 
@@ -144,6 +145,15 @@ impl Archive for Services {
             sums.recall_wake = self.wake_for_recall(&caller, name.to_owned(), &holders, sums.push).await?;
         }
         Ok(Response::new(answer))
+    }
+
+    async fn overview(
+        &self,
+        request: Request<admin::OverviewRequest>,
+    ) -> Result<Response<admin::OverviewResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let (app, _) = self.app_for(&caller, &request.get_ref().app).await?;
+        self.count_overview(app, request.get_ref().days).await.map(Response::new)
     }
 
     async fn tags(

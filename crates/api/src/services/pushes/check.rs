@@ -224,7 +224,9 @@ fn check_category(rules: &SendingRules, push: &AcceptPush, options: &[AcceptOpti
         AcceptOption::Category(name) => Some(name.as_str()),
         _ => None,
     });
-    let is_recall = push.message.properties.content_type.as_deref() == Some(RECALL_TYPE);
+    let is_recall = push.message.properties.content_type.as_deref() == Some(RECALL_TYPE)
+        && push.message.payload.is_empty()
+        && AcceptOption::texts(options).next().is_none();
     if push.message.kind == PushKind::Topic || is_recall {
         Ok(())
     } else {

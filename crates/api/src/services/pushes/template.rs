@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    Audience,
+    Audience, Level,
     command::{AcceptOption, AcceptPush},
     limits::INLINE_PAYLOAD_LEN_MAX,
     wake::NOTIFICATION_TYPE,
@@ -24,6 +24,8 @@ const READ_MAX: u64 = 20_000;
 /// The most keys without a default, each of which may cost a search.
 const REQUIRED_MAX: usize = 32;
 
+type Tags = Vec<(String, String)>;
+
 impl Services {
     pub(super) async fn check_template(
         &self,
@@ -35,24 +37,33 @@ impl Services {
             return Err(wrong(Reason::FieldsConflict, "template", why));
         }
         let required = required_keys(push, options)?;
+        if let Some(edge) =
+            self.control.edge_infos().await.iter().find(|edge| edge.linked && edge.level < Level::V0_4)
+        {
+            let why =
+                format!("node {} would deliver a template unfilled: upgrade that edge first", edge.node.0);
+            return self.refuse_unless_repeated(push, Reason::UpgradeUnfinished.status(why)).await;
+        }
         if required.is_empty() {
             return Ok(());
         }
         let (app, topic) = (push.message.app, &push.message.topic);
         let meant = self.resolve_audience(app, push.audience.clone(), topic.clone()).await?;
+        let without_device = self.users_without_device(push, options).await?;
         for key in required {
+            let lacks = |(_, tags): &&(String, Tags)| !has_value(tags, &key);
+            if let Some((user, _)) = without_device.iter().find(lacks) {
+                let why = format!(
+                    "{} users without a device, such as {user:?}, lack the tag {key:?}: give a default, as in \
+                     {{{{{key}|TEXT}}}}, or set the tag with `carillon user set`",
+                    without_device.iter().filter(lacks).count()
+                );
+                return self.refuse_unless_repeated(push, wrong(Reason::FieldInvalid, "template", why)).await;
+            }
             let lacking = if meant.len() <= READ_MAX {
                 let (meant, key) = (meant.clone(), key.clone());
                 let count = self.read_long(move |tables| {
-                    meant
-                        .iter()
-                        .filter(|no| {
-                            !tables
-                                .tags_of(*no)
-                                .iter()
-                                .any(|(other, value)| *other == key && !value.is_empty())
-                        })
-                        .count()
+                    meant.iter().filter(|no| !has_value(&tables.tags_of(*no), &key)).count()
                 });
                 count.await? as u64
             } else {
@@ -70,6 +81,34 @@ impl Services {
         }
         Ok(())
     }
+
+    /// Returns the named users who have no device, with their records' tags, if the push can still reach them.
+    async fn users_without_device(
+        &self,
+        push: &AcceptPush,
+        options: &[AcceptOption],
+    ) -> Result<Vec<(String, Tags)>, Status> {
+        use AcceptOption::{Fallback, LateAudience, WaitForDevice};
+        let app = push.message.app;
+        let is_per_user = self.tables.sending_rules(app).is_some_and(|rules| rules.is_fallback_per_user);
+        let outlasts = |it: &AcceptOption| {
+            matches!(it, LateAudience | WaitForDevice) || (is_per_user && matches!(it, Fallback(_)))
+        };
+        let names =
+            if options.iter().any(outlasts) { tables::named_users(&push.audience) } else { BTreeSet::new() };
+        self.read_long(move |tables| {
+            let names = names.into_iter().filter(|user| tables.devices_of(app, user).is_empty());
+            names
+                .map(|user| (tables.user_record(app, &user).tags, user))
+                .map(|(tags, user)| (user, tags))
+                .collect()
+        })
+        .await
+    }
+}
+
+fn has_value(tags: &Tags, key: &str) -> bool {
+    tags.iter().any(|(other, value)| other == key && !value.is_empty())
 }
 
 /// Parses every text, and returns the keys that lack a default somewhere.

@@ -24,6 +24,11 @@ pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Variant>, Status>
     if asked.len() < 2 || asked.iter().all(|variant| variant.holdout) {
         return Err(wrong(Reason::FieldMissing, "variants", "give at least two, of which one has a text"));
     }
+    if request.notification.is_none() && request.payload.is_empty() && request.text.is_empty() {
+        let why =
+            "give the push its own notification, payload or text too: the variants replace or complete it";
+        return Err(wrong(Reason::FieldMissing, "variants", why));
+    }
     let (mut variants, mut len) = (Vec::<Variant>::new(), 0);
     for ((at, variant), percent) in asked.iter().enumerate().zip(percents(asked)?) {
         let field = format!("variants[{at}]");

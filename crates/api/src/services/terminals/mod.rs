@@ -8,6 +8,7 @@ pub(super) mod last_connection;
 mod list;
 mod log_out;
 pub(super) mod owner;
+mod privacy;
 pub(super) mod records;
 mod register;
 mod requested;
@@ -127,6 +128,22 @@ impl Terminals for Services {
     ) -> Result<Response<admin::UserRecord>, Status> {
         let caller = self.authorizer.allow(&request)?;
         self.set_user_record(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn export_user(
+        &self,
+        request: Request<admin::ExportUserRequest>,
+    ) -> Result<Response<admin::UserExport>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.export(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn erase_user(
+        &self,
+        request: Request<admin::UserRecordRequest>,
+    ) -> Result<Response<admin::EraseUserResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.erase(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn get_user(

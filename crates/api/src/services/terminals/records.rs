@@ -8,7 +8,7 @@ use cluster_proto::{
     audience::check_tag_key,
     limits::TAGS_MAX,
     rows::QueueId,
-    user::{RecordChange, UserChange, UserRecord},
+    user::{RECORD_ACTION, RecordChange, UserChange, UserRecord},
 };
 use raft_store::CommandBody;
 use tonic::Status;
@@ -40,7 +40,7 @@ impl Services {
             return Err(status::disk_full());
         }
         let warnings = spelling::of_user(&user, &change.set).into_iter().collect();
-        let act = caller.routine("user.record", &name, &user);
+        let act = caller.routine(RECORD_ACTION, &name, &user);
         let deferred = DeferredWork::from_now(&self.tables, QueueId::Users(app));
         self.commit_as(act, CommandBody::User(Box::new(UserChange::SetRecord(app, user.clone(), change))))
             .await?;
@@ -59,7 +59,7 @@ impl Services {
         Ok(self.describe_user(app, user))
     }
 
-    fn describe_user(&self, app: AppId, user: String) -> admin::UserRecord {
+    pub(super) fn describe_user(&self, app: AppId, user: String) -> admin::UserRecord {
         let UserRecord { tags, profile } = self.tables.user_record(app, &user);
         let (tags, tag_lists) = by_key(&tags);
         admin::UserRecord {

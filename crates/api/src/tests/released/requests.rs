@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 20] = [
+const REQUESTS: [&str; 21] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -40,6 +40,7 @@ const REQUESTS: [&str; 20] = [
     r#"{"audience":{"aliases":{"names":["ana"]}},"topic":"news","qos":1,"waitForDevice":true}"#,
     r#"{"audience":{"address":"native"},"notification":{"title":"t","badge":1,"sound":"s","channel":"c","thread":"h","interruption":"INTERRUPTION_PASSIVE","actions":[{"id":"a","title":"A","link":"app:a"}]},"noWake":true,"fallback":{"afterMs":"1000","unlessDisplayed":true,"includeNative":true}}"#,
     r#"{"audience":{"all":{}},"notification":{"title":"t"},"wake":{"overrides":{"webpush":"{}","fcm":"{}","apns":"{}","webhook":"{}"}}}"#,
+    r#"{"audience":{"user":{"names":["ana"]}},"topic":"news","text":"hi","template":true,"variants":[{"name":"a","percent":90,"text":{"text":"t"},"texts":{"es":{"payload":"aGk="}}},{"name":"b","text":{"notification":{"title":"t"}},"holdout":true},{"name":"c","text":{"payload":"aGk="}}]}"#,
 ];
 
 #[test]

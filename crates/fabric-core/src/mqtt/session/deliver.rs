@@ -89,6 +89,7 @@ impl<M: MessageHandle> Session<M> {
         let Some((cx, live)) = self.live_mut() else { return };
         live.drop_front(cx, at, out);
         live.write_transients(cx, at, out);
+        live.request_values(out);
         // The rest of a page may have expired, and live messages wait for the next.
         live.ask_retained(out);
     }

@@ -36,10 +36,7 @@ impl PushSets {
             .map(|(message, Translation { payload, .. })| Message { payload, ..message }))
     }
 
-    pub(in crate::push) fn provenance(
-        &self,
-        tables: &impl Read,
-    ) -> Result<Option<Provenance<'static>>, StoreError> {
+    pub(crate) fn provenance(&self, tables: &impl Read) -> Result<Option<Provenance<'static>>, StoreError> {
         let Home::Bundle { messages } = self.home else { return read(tables, &keys::provenance(self.id)) };
         let key = keys::payload(messages);
         tables.show(&key, |row| bundled_messages::find_provenance(&key, row, self.id))?.unwrap_or(Ok(None))

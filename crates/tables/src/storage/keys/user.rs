@@ -100,3 +100,43 @@ pub(crate) fn overlay(no: TerminalNo) -> Key {
 pub(crate) fn record_zone(app: AppId, zone: &str) -> Key {
     Builder(has_records()).u8(2).u32(app.0).tail(zone)
 }
+
+/// → the number of apps with an unfinished erasure. Also the prefix of [`sweep`].
+pub(crate) fn erasing_apps() -> Key {
+    Builder(has_records()).u8(3).done()
+}
+
+/// app → the progress of its erasures.
+pub(crate) fn sweep(app: AppId) -> Key {
+    Builder(erasing_apps()).u32(app.0).done()
+}
+
+/// Returns the app in a [`sweep`] key.
+pub(crate) fn app_of_sweep(key: &[u8]) -> Option<AppId> {
+    super::app_of(key.get(1..)?)
+}
+
+/// The prefix of an app's [`erased_user`] and [`erased_terminal`] keys.
+pub(crate) fn erased(app: AppId) -> Key {
+    Builder(has_records()).u8(4).u32(app.0).done()
+}
+
+/// (app, alias) → what its unfinished erasure covers.
+pub(crate) fn erased_user(app: AppId, alias: &str) -> Key {
+    Builder(erased(app)).u8(0).tail(alias)
+}
+
+/// (app, terminal id) → what the unfinished erasure of its user covers.
+pub(crate) fn erased_terminal(app: AppId, id: &str) -> Key {
+    Builder(erased(app)).u8(1).tail(id)
+}
+
+/// → the log index at which a sweep last finished.
+pub(crate) fn swept_at() -> Key {
+    Builder(has_records()).u8(5).done()
+}
+
+/// terminal → the id of its app's last event when a user last left it.
+pub(crate) fn last_event_of_former_user(no: TerminalNo) -> Key {
+    Builder(has_records()).u8(6).u32(no.0).done()
+}

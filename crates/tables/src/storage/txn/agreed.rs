@@ -34,7 +34,9 @@ pub(crate) struct Agreed {
     pub(crate) has_records: bool,
     /// The same for the apps' rules for sending.
     pub(crate) has_rules: bool,
-    /// The same for quiet hours.
+    /// The number of apps with an unfinished erasure.
+    pub(crate) erasing_apps: u32,
+    /// Whether any terminal or app has had quiet hours.
     pub(crate) has_quiet_hours: bool,
     /// The last push that may have been written to a connection that has ended. Later ones skip that lookup.
     pub(crate) written_upto: PushId,

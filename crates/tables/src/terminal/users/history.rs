@@ -151,6 +151,29 @@ pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> 
     aliases::update(txn, former.app, &former.alias, |row| row.departures += 1)
 }
 
+/// Returns the number of the user who last left a terminal.
+pub(crate) fn last_user(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<Option<u32>, StoreError> {
+    let (mut last, [from, end]) = (None, [0, u64::MAX].map(|push| keys::former_user(app, no, PushId(push))));
+    tables.scan(&from, end, &mut |key, bytes| {
+        last = Some(FormerUser::decode(key, bytes)?.user);
+        Ok(true)
+    })?;
+    Ok(last)
+}
+
+/// Removes a user's name from the history. The number stays, so that the next user of a device is not given that past.
+pub(super) fn remove_name(txn: &mut Txn<'_>, app: AppId, user: u32) -> Result<(), StoreError> {
+    let prefix = keys::former_devices(app, user);
+    let nameless = FormerUser { app, user, alias: String::new() };
+    for key in txn.keys(&prefix, usize::MAX)? {
+        let push = key[prefix.len()..].first_chunk().map(|bytes| PushId(u64::from_be_bytes(*bytes)));
+        let (push, no) = push.zip(keys::no_of(&key)).ok_or_else(|| damaged(&key))?;
+        txn.put(keys::departure(push, no), &nameless);
+        txn.put(keys::former_user(app, no, push), &nameless);
+    }
+    Ok(())
+}
+
 /// Returns the oldest changes that were made before a push.
 pub(super) fn before(
     tables: &impl Read,

@@ -10,6 +10,7 @@ pub(crate) mod history;
 
 use cluster_proto::{
     AppId, Level, PushId, TerminalNo,
+    event::EventCount,
     rows::{FormerUser, TerminalRow},
 };
 
@@ -29,8 +30,28 @@ const FIRST_STEP: usize = 4_096;
 
 /// No terminal has a number from this one on, so these can stand for users. Apply depends on this.
 pub(crate) const NO_TERMINAL_FIRST: u32 = 0xff00_0000;
+/// How [`reserve_number`] searches for a free one. User numbers are dense, so it takes large steps. Apply depends on these.
+const PROBE_STEP: u32 = 0x9e_3779;
+const PROBES_MAX: usize = 1_024;
 
 impl Tables {
+    /// Returns the id of the app's last event before a user last left this terminal, or 0.
+    pub fn last_event_of_former_user(&self, no: TerminalNo) -> u64 {
+        self.ask(|view| read(view, &keys::last_event_of_former_user(no))).unwrap_or(0)
+    }
+
+    /// Returns the number of distinct aliases among some terminals of an app.
+    pub fn count_users(&self, app: AppId, terminals: &cluster_proto::TerminalSet) -> u64 {
+        self.ask_snapshot(|tables| {
+            let mut users = column::UserSet::default();
+            for (_, part) in crate::storage::blocks::by_block(&terminals.bitmap()) {
+                let span = column::Span::load(tables, app, &part)?;
+                part.iter().for_each(|no| users.insert(span.user(no)));
+            }
+            Ok(column::UserSet::default().absorb(&users))
+        })
+    }
+
     /// Returns a number that identifies the next item for `IndexUsers`, or `None` if that has nothing to do.
     pub fn user_index_due(&self) -> Option<u64> {
         self.ask(|view| {
@@ -65,6 +86,11 @@ pub(super) fn follow(
         if user != column::NO_USER && app::exists(txn, app)? {
             history::record(txn, no, &FormerUser { app, user, alias: alias.to_owned() })?;
         }
+        if txn.level() >= Level::V0_4
+            && let Some(events) = txn.read::<EventCount>(&keys::event_count(app))?
+        {
+            txn.put(keys::last_event_of_former_user(no), &events.last);
+        }
         aliases::update(txn, app, alias, |row| row.devices = row.devices.saturating_sub(1))?;
     }
     let user = after.map(|alias| aliases::add(txn, app, alias, 1)).transpose()?;
@@ -75,10 +101,28 @@ pub(super) fn follow(
 pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
     let user = aliases::add(txn, app, alias, 0)?;
     let former = FormerUser { app, user, alias: alias.to_owned() };
-    history::record(txn, TerminalNo(NO_TERMINAL_FIRST | user), &former)?;
+    // The keys of the history have no app, so another app's user may have taken this number.
+    let last_push = txn.push_id(txn.head.last_push);
+    for no in (0..).take(PROBES_MAX).map(|attempt: u32| {
+        TerminalNo(NO_TERMINAL_FIRST | user.wrapping_add(attempt.wrapping_mul(PROBE_STEP)))
+    }) {
+        if txn.read::<FormerUser>(&keys::departure(last_push, no))?.is_none_or(|other| other == former) {
+            history::record(txn, no, &former)?;
+            break;
+        }
+    }
     // This removes the alias again if nothing was recorded.
     aliases::update(txn, app, alias, |_| ())?;
     Ok(user)
+}
+
+/// Removes the name and the record of a user who has no terminal.
+pub(crate) fn erase(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), StoreError> {
+    let user = aliases::number(txn, app, alias)?;
+    history::remove_name(txn, app, user)?;
+    txn.delete(keys::alias(app, alias));
+    txn.delete(keys::record(app, alias));
+    Ok(())
 }
 
 /// Returns the user of a terminal that has `alias`, and indexes it first if it got the alias before level 8.

@@ -109,6 +109,7 @@ pub(super) struct PushOptions {
     texts: Option<Texts>,
     /// Fill {{key}} and {{key|default}} in all texts from each terminal's tags
     #[arg(long)]
+    #[serde(default)]
     template: bool,
     /// Split the users among variants, as JSON or in a file: `[{"name": "a"}, {"name": "b", "text": {"title": "Hi"}}]`
     ///

@@ -98,7 +98,7 @@ pub(super) async fn subscriptions(id: String, client: &mut Client, out: &mut Out
 }
 
 #[derive(Debug, Serialize)]
-struct TerminalInfo {
+pub(in crate::cli::commands) struct TerminalInfo {
     id: String,
     app: String,
     no: u32,

@@ -17,6 +17,7 @@ use cluster_proto::Audience;
 use fabric_core::audience;
 use serde_json::json;
 
+pub(super) use self::inspect::TerminalInfo;
 pub(super) use self::profile::ProfileArgs;
 use self::{
     address::AddressArgs,

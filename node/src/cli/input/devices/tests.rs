@@ -147,7 +147,10 @@ fn a_table_is_the_same_however_it_was_saved() {
         "id,user_id,fcm_token,time_zone,subscribed,room\na,Ann,{fcm},UTC,false,\"Hall, east\""
     ))
     .unwrap();
-    assert_eq!([&meant[0]["opted_out"], &meant[0]["tags"]["room"][0]], [&json!(true), &json!("Hall, east")]);
+    assert_eq!(
+        [&meant[0]["opted_out"], &meant[0]["user"]["tags"]["room"][0]],
+        [&json!(true), &json!("Hall, east")]
+    );
     for text in [
         format!(
             "\u{feff}sep=;\r\nID;User ID;FCM Token;Time Zone;Subscribed;room;\r\n;;;;;;\r\na;Ann;{fcm};UTC;FALSE;Hall, east;\r\n"

@@ -1,0 +1,96 @@
+//! Hides the pushes of erased users until they are removed, and recognises the pushes that concern one user.
+
+use cluster_proto::{
+    AppId, PushKind, State, TerminalNo,
+    provenance::{Provenance, WrittenAudience},
+};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use super::{enough, recipients::Recipients, sets::PushSets};
+use crate::{
+    erased::{self, Erased},
+    storage::{db::Read, error::StoreError, view::View},
+    terminal::{
+        attributes::aliased,
+        users::{aliases, history},
+    },
+};
+
+/// Returns the unfinished erasures of an app, without a read while no app has any.
+pub(super) fn unfinished(view: &View, app: AppId) -> Result<Option<Erased>, StoreError> {
+    if view.agreed.erasing_apps > 0 { Erased::of(view, app) } else { Ok(None) }
+}
+
+/// Returns whether a push was only for erased users.
+pub(super) fn is_hidden(
+    tables: &impl Read,
+    erased: Option<Erased>,
+    push: &PushSets,
+) -> Result<bool, StoreError> {
+    let Some(erased) = erased else { return Ok(false) };
+    push.provenance(tables)?.map_or(Ok(false), |provenance| erased.has_push(tables, push.id, &provenance))
+}
+
+/// A user, with all current and former devices.
+pub(super) struct UserFilter<'a> {
+    alias: &'a str,
+    devices: RoaringBitmap,
+    related: RoaringBitmap,
+}
+
+impl<'a> UserFilter<'a> {
+    pub(super) fn new(tables: &impl Read, app: AppId, alias: &'a str) -> Result<Self, StoreError> {
+        let devices = aliased(tables, app, &[alias.to_owned()])?.into_values().union();
+        let related = history::left_by(tables, app, aliases::number(tables, app, alias)?)? | &devices;
+        Ok(Self { alias, devices, related })
+    }
+
+    /// Returns `None` unless a push was for this user. Otherwise returns the user's device that got furthest, if any.
+    pub(super) fn device_in(
+        &self,
+        tables: &impl Read,
+        push: &PushSets,
+    ) -> Result<Option<Option<(TerminalNo, State)>>, StoreError> {
+        let addressed = enough::in_audience(tables, push, &self.related)?;
+        let Recipients { current, departed } = Recipients::of(tables, push, addressed)?;
+        let former = departed.into_iter().filter(|(_, former)| former.alias == self.alias).map(|(no, _)| no);
+        let mut states = Vec::new();
+        for no in (current & &self.devices).into_iter().chain(former).take(DEVICES_MAX).map(TerminalNo) {
+            states.extend(push.state_of(tables, no)?.map(|state| (no, state)));
+        }
+        let rank = |state| {
+            [State::Delivered, State::Sent, State::Pending].iter().position(|it| *it == state).unwrap_or(3)
+        };
+        if let Some(best) = states.into_iter().min_by_key(|(_, state)| rank(*state)) {
+            return Ok(Some(Some(best)));
+        }
+        let provenance = if push.row.kind == PushKind::Identity { push.provenance(tables)? } else { None };
+        let Some(provenance) = provenance.filter(|it| self.is_named(it)) else { return Ok(None) };
+        // An earlier user with this name may be erased.
+        let is_namesake = match Erased::of(tables, push.row.app)? {
+            Some(erased) => erased.has_user(tables, push.id, self.alias)?,
+            None => false,
+        };
+        Ok((!is_namesake && !self.is_only_excluded(&provenance)).then_some(None))
+    }
+
+    fn is_named(&self, provenance: &Provenance<'_>) -> bool {
+        match &provenance.request.audience {
+            WrittenAudience::Whole(audience) => erased::aliases(audience).any(|name| name == self.alias),
+            WrittenAudience::Text(written) => {
+                erased::names_in(&written.text).iter().any(|(_, name)| name == self.alias)
+            }
+        }
+    }
+
+    /// Returns whether the name stands only below a `not`.
+    fn is_only_excluded(&self, provenance: &Provenance<'_>) -> bool {
+        let WrittenAudience::Text(written) = &provenance.request.audience else { return false };
+        fabric_core::audience::parse(&written.text).is_ok_and(|audience| {
+            !audience.included().into_iter().flat_map(erased::aliases).any(|name| name == self.alias)
+        })
+    }
+}
+
+/// The most devices of one user whose states are compared.
+const DEVICES_MAX: usize = 64;

@@ -1,0 +1,91 @@
+//! Erases a user: removes what is stored under the name, and leaves the rest to the [sweep](super::sweep).
+
+use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, erasure::ErasedRow, rows::TerminalRow};
+use roaring::MultiOps as _;
+
+use super::{sweep, terminals};
+use crate::{
+    Applied, Refusal, Tables, app, erased,
+    events::connections,
+    storage::{
+        db::Read as _,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value::Stored as _,
+    },
+    terminal::{
+        attributes::aliased,
+        users::{self, aliases, history},
+    },
+};
+
+/// The most terminals that one command deletes. Apply depends on this.
+pub(crate) const TERMINALS_MAX: usize = 64;
+
+impl Tables {
+    /// Returns the terminals that have an alias.
+    pub fn devices_of(&self, app: AppId, alias: &str) -> TerminalSet {
+        self.ask(|view| Ok(aliased(view, app, &[alias.to_owned()])?.into_values().union())).into()
+    }
+}
+
+/// Applies [`cluster_proto::user::UserChange::Erase`]. The result has a `next` if terminals are left.
+pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    if !users::is_complete(txn)? {
+        return Ok(Applied::Refused(Refusal::UsersNotIndexed));
+    }
+    let devices = aliased(txn, app, &[alias.to_owned()])?.into_values().union();
+    let mut rows = Vec::new();
+    for no in devices.iter().take(TERMINALS_MAX).map(TerminalNo) {
+        rows.extend(txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| (no, row.id)));
+    }
+    let deleted = terminals::delete(txn, app, &rows.iter().map(|(no, _)| *no).collect())?;
+    let Applied::Changed { changed, next, .. } = deleted else { return Ok(deleted) };
+    let next = next.or(devices.select(TERMINALS_MAX as u32).map(TerminalNo));
+    let covered: ErasedRow = sweep::newest(txn, app)?;
+    for (_, id) in rows.iter().filter(|(no, _)| next.is_none_or(|next| *no < next)) {
+        connections::forget(txn, app, id)?;
+        txn.put(keys::erased_terminal(app, id.as_str()), &covered);
+    }
+    if next.is_none() {
+        cover_abandoned(txn, app, alias, covered)?;
+        users::erase(txn, app, alias)?;
+        txn.delete(keys::waiting_for_device(app, alias));
+        remove_from_saved_audiences(txn, app, alias)?;
+        txn.put(keys::erased_user(app, alias), &covered);
+    }
+    sweep::request(txn, app)?;
+    Ok(Applied::Changed { changed, full: 0, next })
+}
+
+/// Covers the events and personal pushes of the terminals that the user has left, and that have had no user since.
+fn cover_abandoned(txn: &mut Txn<'_>, app: AppId, alias: &str, covered: ErasedRow) -> Result<(), StoreError> {
+    let user = aliases::number(txn, app, alias)?;
+    for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {
+        if let Some(row) =
+            txn.read::<TerminalRow>(&keys::terminal(no))?.filter(|row| row.attributes.alias.is_none())
+            && history::last_user(txn, app, no)? == Some(user)
+        {
+            txn.put(keys::erased_terminal(app, row.id.as_str()), &covered);
+        }
+    }
+    Ok(())
+}
+
+fn remove_from_saved_audiences(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), StoreError> {
+    let mut changed = Vec::new();
+    txn.scan_prefix(&keys::saved_audience(app, ""), &mut |key, bytes| {
+        let mut audience = Audience::decode(key, bytes)?;
+        if erased::aliases(&audience).any(|name| name == alias) {
+            erased::remove_aliases(&mut audience, |name| name == alias);
+            changed.push((Key::from(key), audience));
+        }
+        Ok(true)
+    })?;
+    changed.into_iter().for_each(|(key, audience)| txn.put(key, &audience));
+    Ok(())
+}
