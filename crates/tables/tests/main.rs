@@ -28,6 +28,7 @@ mod logins;
 mod model;
 mod mqtt;
 mod partitions;
+mod people;
 mod profiles;
 mod provenance;
 mod receipts;

@@ -1,0 +1,134 @@
+use cluster_proto::{
+    Audience, PushId, TerminalNo,
+    command::{AcceptOption, AcceptPush, Command, Pace},
+    erasure::ERASURE_INTERVAL_MS,
+    fallback::{FallbackOptions, Unless},
+    user::UserChange,
+};
+use tables::{
+    Applied, FunnelBy, FunnelOf, PushQuery,
+    world::{
+        fallback::set_webhook,
+        id,
+        people::{self, campaign, campaign_label, fallback_per_user, set_alias, set_tag},
+        store::Store,
+    },
+};
+
+use super::{APP, HOUR_MS, accepted, command, fill, planned, release, send, store, to, to_users};
+
+const NAME: &str = "ada-lovelace";
+const SECRET: &str = "a secret";
+
+fn secret(mut push: AcceptPush) -> AcceptPush {
+    push.message.payload = SECRET.into();
+    push
+}
+
+fn erase(store: &mut Store, user: &str) {
+    while let Applied::Changed { next: Some(_), .. } =
+        store.apply(people::command(UserChange::Erase(APP, user.to_owned())))
+    {}
+    store.finish_deferred();
+}
+
+/// Returns the number of steps.
+fn sweep(store: &mut Store, ms: u64) -> usize {
+    store.at_ms += ms;
+    let mut steps = 0;
+    while store.tables.sweep_due(store.at_ms).is_some() {
+        store.apply(people::command(UserChange::Sweep(APP)));
+        steps += 1;
+    }
+    steps
+}
+
+fn listed(store: &Store, user: Option<&str>) -> Vec<PushId> {
+    let query = PushQuery { app: APP, user: user.map(str::to_owned), ..PushQuery::default() };
+    store.tables.find_pushes(&query, 1_000, |_, _| true).pushes.iter().rev().map(|push| push.id).collect()
+}
+
+#[test]
+fn an_erased_user_is_hidden_at_once_and_in_no_row_after_the_sweep() {
+    for step_rows in [16, 4_096] {
+        let mut store = fill(Store::with_steps_of(step_rows), 4, 1);
+        for body in
+            [set_webhook(APP), fallback_per_user(), set_alias([1, 2], NAME), set_tag(NAME, "note", SECRET)]
+        {
+            store.apply(body);
+        }
+        let bundle = [
+            to_users(&["u2"]),
+            secret(to_users(&[NAME])),
+            to_users(&[NAME, "u3"]),
+            secret(to(Audience::Terminals(vec![id(0)]))),
+        ];
+        let bundle =
+            store.entry(bundle.map(|push| Command::own(command(push, vec![campaign("all")]))).into());
+        let bundle: Vec<_> = bundle.into_iter().map(accepted).collect();
+        store.deliver(bundle[1], TerminalNo(1));
+        let fallback =
+            AcceptOption::Fallback(FallbackOptions { after_ms: HOUR_MS, unless: Unless::Delivered });
+        let later = |push| planned(push, 5 * HOUR_MS, Pace::AtOnce);
+        let scheduled = send(&mut store, later(secret(to_users(&[NAME]))), vec![AcceptOption::LateAudience]);
+        let shared =
+            send(&mut store, later(to_users(&[NAME, "u3"])), vec![AcceptOption::LateAudience, fallback]);
+        store.apply(set_alias([2], "next"));
+        assert_eq!(listed(&store, Some(NAME)), [bundle[1], bundle[2], bundle[3], scheduled, shared]);
+
+        erase(&mut store, NAME);
+        let check = |store: &Store| {
+            assert_eq!(listed(store, None), [bundle[0], bundle[2], shared]);
+            assert_eq!((listed(store, Some(NAME)), listed(store, Some("next"))), (vec![], vec![]));
+            assert!(
+                store.tables.push(scheduled).is_none() && store.tables.terminal_no(APP, &id(0)).is_none()
+            );
+            assert!(
+                !format!("{:?}", [bundle[2], shared].map(|push| store.tables.push_source(push)))
+                    .contains(NAME)
+            );
+            let funnel = store
+                .tables
+                .funnel(APP, &FunnelOf::Campaign(campaign_label("all")), FunnelBy::Terminal)
+                .unwrap();
+            assert_eq!((funnel.pushes, funnel.total.delivered), (4, 1));
+        };
+        check(&store);
+        assert_eq!(sweep(&mut store, 2_000) > 1, step_rows == 16);
+        let mut store = store.reopened();
+        check(&store);
+        assert_eq!([NAME, SECRET].map(|text| store.tables.rows_containing(text).unwrap()), [[[0; 0]; 0]; 2]);
+        store.at_ms += 5 * HOUR_MS;
+        release(&mut store);
+        assert_eq!(store.tables.audience(shared).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn a_new_user_with_an_erased_name_gets_nothing_of_the_old_one_and_loses_nothing() {
+    let mut store = store(3, 1);
+    erase(&mut store, "u2");
+    sweep(&mut store, 2_000);
+    let old = planned(secret(to_users(&["u0"])), store.at_ms + HOUR_MS, Pace::AtOnce);
+    let old = send(&mut store, old, vec![AcceptOption::LateAudience]);
+    erase(&mut store, "u0");
+    store.apply(set_alias([2], "u0"));
+    let new = send(&mut store, to_users(&["u0"]), Vec::new());
+    assert_eq!(sweep(&mut store, HOUR_MS), 0);
+    release(&mut store);
+    assert_eq!(store.tables.audience(old).unwrap().len(), 0);
+    assert_eq!(listed(&store, Some("u0")), [new]);
+    sweep(&mut store, ERASURE_INTERVAL_MS);
+    assert_eq!((listed(&store, None), store.tables.is_erasing(APP)), (vec![new], false));
+}
+
+#[test]
+fn a_widely_shared_alias_is_erased_in_several_commands() {
+    let mut store = store(1, 200);
+    erase(&mut store, "u0");
+    sweep(&mut store, 2_000);
+    assert_eq!(
+        (store.tables.devices_of(APP, "u0").len(), store.tables.device_count(APP, "u0")),
+        (0, Some(0))
+    );
+}
