@@ -2,7 +2,9 @@
 
 mod archive;
 mod enough;
+mod erasure;
 mod localized;
+mod personal;
 mod profiles;
 mod quiet_hours;
 mod sign_in;

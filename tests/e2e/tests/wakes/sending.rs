@@ -1,7 +1,10 @@
 //! Real nodes wake the devices of mock services.
 
 use chaos_tests::phones::{register, set_services};
-use cluster_grpc::admin::{Notification, PushRequest, StatusResponse, TargetState, WakeForm, WakeOptions};
+use cluster_grpc::admin::{
+    Notification, PushRequest, StatusResponse, TargetState, WakeForm, WakeOptions,
+    terminals_client::TerminalsClient,
+};
 use harness::{
     back_end::{self, BackEnd, expression, push_to, until},
     cluster::{Cluster, Listeners},
@@ -103,6 +106,37 @@ async fn one_push_reaches_every_kind_of_device_and_no_service_can_read_it() {
         assert_eq!(wake.envelope["notification"]["title"], TITLE);
         assert!(!format!("{} {:?}", wake.request, wake.headers).contains(TITLE));
     }
+}
+
+#[tokio::test]
+async fn a_wake_has_its_terminals_values_and_becomes_a_signal_if_they_are_too_long() {
+    let site = Site::start(1).await;
+    let mut devices = Vec::new();
+    for (id, name) in [("short", "Ada".to_owned()), ("long", "x".repeat(250))] {
+        devices.push(site.device(id, Kind::Fcm, &[]).await);
+        let request = cluster_grpc::admin::UpdateTerminalsRequest {
+            audience: Some(expression(&format!("terminal:{id}"))),
+            set_tags: [("name".to_owned(), name)].into(),
+            ..Default::default()
+        };
+        let update = |channel, request| async move { TerminalsClient::new(channel).update(request).await };
+        site.back_end.call(request, update).await.unwrap();
+    }
+    let notification =
+        Notification { title: "Hi {{name}}".to_owned(), body: "{{name}}".repeat(20), ..Default::default() };
+    let request = PushRequest {
+        audience: Some(expression("all")),
+        qos: 1,
+        template: true,
+        notification: Some(Box::new(notification)),
+        wake: Some(Box::default()),
+        ..Default::default()
+    };
+    let push = site.back_end.push(request).await.unwrap().push;
+    site.marked(push, 2, 0).await;
+    let [short, long] = [0, 1].map(|at| devices[at].received()[0].envelope.clone());
+    assert_eq!(short["notification"]["title"], "Hi Ada");
+    assert_eq!((long["id"].as_str(), long.get("notification")), (Some(&*push.to_string()), None));
 }
 
 #[tokio::test]

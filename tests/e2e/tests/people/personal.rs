@@ -1,0 +1,103 @@
+//! Records, templates, caps, variants and fallbacks per user, from the command line to terminals and a receiver.
+
+use std::fs;
+
+use harness::{client::Client, eventually};
+use serde_json::{Value, json};
+
+use crate::{backup::site::Site, receiver::Receiver};
+
+/// Ada has a phone and a tablet, and Bob has a TV.
+pub(super) fn start(control: u64) -> Site {
+    let site = Site::start(control, 0);
+    eventually("the cluster has level 9", || site.run("user set ada --tag name=Ada&\"Co\"").status.success());
+    for (terminal, user) in [("phone", "ada"), ("tablet", "ada"), ("tv", "bob")] {
+        site.ok(&format!("terminal register {terminal} --alias {user}"));
+    }
+    site
+}
+
+fn notification(client: &mut Client) -> Value {
+    serde_json::from_slice(&client.take().payload).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(site: &Site, line: &str, words: &str) {
+    let output = site.run(line);
+    assert!(
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(words),
+        "{line}: {output:?}"
+    );
+}
+
+#[test]
+fn each_terminal_gets_a_template_with_its_own_values_and_in_order() {
+    let site = start(1);
+    let [mut phone, mut tv] = ["phone", "tv"].map(|id| site.connect(1, &site.login(id)).0);
+    site.ok("push --to all --template --title Hi-{{name|you}} --link https://shop.example/?n={{name|}}");
+    site.ok("push --to all --title {{name}}");
+    let mut tablet = site.connect(1, &site.login("tablet")).0;
+    let of_ada = json!({ "title": "Hi-Ada&\"Co\"", "link": "https://shop.example/?n=Ada%26%22Co%22" });
+    let of_bob = json!({ "title": "Hi-you", "link": "https://shop.example/?n=" });
+    for (client, expected) in [(&mut phone, &of_ada), (&mut tablet, &of_ada), (&mut tv, &of_bob)] {
+        assert_eq!(
+            [notification(client), notification(client)],
+            [expected.clone(), json!({ "title": "{{name}}" })]
+        );
+    }
+    assert_refused(
+        &site,
+        "push --to all --template --title Hi-{{name}}",
+        "1 of 3 terminals lack the tag \"name\"",
+    );
+    assert_refused(&site, "push --to all --template --title Hi-{{name", "at character 4 of \"title\"");
+    assert_refused(&site, "push --to topic --template --title Hi", "subscribers");
+    assert_refused(
+        &site,
+        "push --to user:eva --wait-for-device --template --title {{name}}",
+        "without a device",
+    );
+    site.ok("push --to user:ada --template --title Hi-{{name}}");
+}
+
+#[test]
+fn caps_and_categories_are_shown_and_enforced() {
+    let site = start(1);
+    site.ok("app update default --categories news,orders --require-category on --caps news=1/1d");
+    assert_refused(&site, "push --to all --title T", "news,orders");
+    assert_refused(&site, "push --to all --title T --category nwes", "has not declared");
+    site.ok("push --to user:ada --title T --category news");
+    assert_eq!(site.json("push --to all --title T --category news --dry-run")["capped"], 2);
+    let push = site.json("push --to all --title T --category news")["push"].as_u64().unwrap();
+    assert_eq!(site.json(&format!("status {push}"))["dropped_by_reason"], json!({ "capped": 2 }));
+    assert!(site.ok(&format!("explain {push} phone")).contains("news=1/1d"));
+}
+
+#[test]
+fn an_unreached_user_gives_one_item_with_their_variant_language_and_values() {
+    let (site, receiver) = (start(1), Receiver::new(usize::MAX));
+    site.ok(&format!("webhook set --fallback {}", receiver.url));
+    site.ok("app update default --fallback-per user");
+    site.ok("user set eva --tag name=Eva --language es");
+    let variant = |name| json!({ "name": name, "text": { "title": format!("{name} {{{{name|}}}}") }, "texts": { "es": { "title": format!("{name} hola {{{{name|}}}}") } } });
+    fs::write(site.dir.join("variants.json"), json!([variant("a"), variant("b")]).to_string()).unwrap();
+    let mut tv = site.connect(1, &site.login("tv")).0;
+    let line = "push --to user:ada,bob,eva --title T --template --variants variants.json --fallback-after 3s --label campaign=sale";
+    let push = site.json(line)["push"].as_u64().unwrap();
+    tv.take();
+    eventually("two items are posted", || receiver.entries("items").len() == 2);
+    let mut items = receiver.entries("items");
+    items.sort_by_key(|item| item["key"].to_string());
+    for (item, (user, reason, text)) in
+        items.iter().zip([("ada", "pending", "Ada&\"Co\""), ("eva", "no-device", "hola Eva")])
+    {
+        let title = format!("{} {text}", item["variant"].as_str().unwrap());
+        assert_eq!(
+            json!([item["key"], item["reason"], item["notification"]["title"]]),
+            json!([format!("{push}:{user}"), reason, title])
+        );
+    }
+    assert_eq!(site.json(&format!("status {push}"))["fallback"]["handed_over"], 2);
+    let rows = site.json("status --label campaign=sale --by variant")["rows"].take();
+    assert_eq!(rows.as_array().unwrap().last().unwrap()["audience"], 3);
+}
