@@ -112,6 +112,8 @@ branches! {
     HeldUntilMorning: "a push arrived after the quiet hours",
     QuietByClock: "a push met quiet hours that the clock had begun",
     WaitedForDevice: "a waiting push got its device",
+    TemplateFilled: "a template arrived with the value of its user's record",
+    Capped: "a cap stopped a push",
     KeptForNextUser: "an unreleased push to all outlasted a change of user",
     OtherDevice: "another device was enough",
     Joined: "a machine used a join token",

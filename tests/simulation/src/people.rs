@@ -10,7 +10,10 @@ use cluster_proto::{
     },
     link::{AppReceipts, PushName},
     profile::ProfileChange,
+    sending::{Cap, RulesChange},
     sign_in::{SignIn, SignInChange, SignOut},
+    user::{RecordChange, UserChange},
+    variant::Variant,
     wake::{Form, WakeOptions},
 };
 use raft_store::CommandBody;
@@ -20,7 +23,7 @@ use crate::{
     message::{self, Key, alias},
     plan::{
         operation::{PeopleOp, PersonalPush},
-        people::{LANGUAGES, TOPIC, ZONES},
+        people::{CAP, LANGUAGES, TOPIC, ZONES},
     },
 };
 
@@ -58,6 +61,19 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
             let (category, names) = (CATEGORY.to_owned(), vec![OptOut::Terminal(message::id(terminal))]);
             CommandBody::Audience(AudienceChange::SetCategoryOptOuts { app: APP, category, names, is_out })
         }
+        // The number chooses these, so that the plans of earlier seeds stay as they are.
+        PeopleOp::Open { .. } if number % 8 == 1 => {
+            let caps = Some(vec![Cap { category: CATEGORY.to_owned(), period_s: 86_400, count: CAP }]);
+            CommandBody::User(Box::new(UserChange::SetRules(
+                APP,
+                RulesChange { caps, ..RulesChange::default() },
+            )))
+        }
+        PeopleOp::Open { terminal } if number % 4 == 2 => {
+            let change =
+                RecordChange { set: vec![("user".to_owned(), alias(terminal))], ..RecordChange::default() };
+            CommandBody::User(Box::new(UserChange::SetRecord(APP, alias(terminal), change)))
+        }
         PeopleOp::Open { terminal } => CommandBody::RecordAppReceipts(AppReceipts {
             app: APP,
             no: cx.oracle.number_of(terminal)?,
@@ -76,6 +92,18 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
                 }));
             }
             let mut accept = accept(key, &push);
+            if number % 4 == 3 && !push.has_texts {
+                let variant = |name: &str| {
+                    let text = Translation {
+                        language: String::new(),
+                        payload: payload(key, &format!("#{name}#{{{{user|}}}}")),
+                    };
+                    Variant { name: name.to_owned(), percent: 50, is_holdout: false, texts: vec![text] }
+                };
+                options
+                    .extend([AcceptOption::Template, AcceptOption::Variants(["a", "b"].map(variant).into())]);
+                accept.message.publisher = Message::TEMPLATE;
+            }
             // The oracle does not follow the replacement of a push that waits.
             if cx.profile.mixes_collapses && !waits(&push) && !number.is_multiple_of(3) {
                 accept.options.collapse_key = Some(TOPIC.to_owned());

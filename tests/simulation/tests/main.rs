@@ -77,6 +77,11 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 }
 
 #[test]
+fn people_get_one_variant_with_their_own_values_and_no_more_than_their_cap() {
+    assert_reached((10_000_454..).step_by(20).take(4), &[Branch::TemplateFilled, Branch::Capped]);
+}
+
+#[test]
 fn wakes_and_inboxes_give_nothing_of_the_last_user_to_the_next() {
     assert_reached((10_000_454..).step_by(20).take(8), &[Branch::UserLeftAfterWake]);
 }

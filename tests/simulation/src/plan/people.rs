@@ -21,6 +21,8 @@ pub(crate) const MINUTE: Micros = 60 * SECOND;
 const NIGHTS: [(u16, u16); 3] = [(0, 1), (1, 2), (0, 2)];
 /// When all quiet hours have ended.
 pub(crate) const MORNING: Micros = 2 * MINUTE;
+/// The most pushes with a category for one user, once a run has set the cap.
+pub(crate) const CAP: u8 = 2;
 /// The topic of these pushes.
 pub(crate) const TOPIC: &str = "people";
 

@@ -15,6 +15,7 @@ use cluster_proto::{
     link::PushName,
     rows::QueueId,
     sign_in::SignInChange,
+    user::UserChange,
 };
 use harness::packet::Publish;
 use raft_store::CommandBody;
@@ -34,7 +35,7 @@ use crate::{
     coverage::Branch,
     event::{Conn, Handed},
     message::{self, Key, PADDING, SENDER},
-    plan::people::{MINUTE, TOPIC},
+    plan::people::{CAP, MINUTE, TOPIC},
     scheduler::Micros,
 };
 
@@ -49,6 +50,7 @@ pub(super) struct People {
     pushes: BTreeMap<Key, Accepted>,
     /// A push that waited for a device may then be released some entries after the sign-in.
     has_small_steps: bool,
+    has_cap: bool,
     readiness: opt_outs::Readiness,
 }
 
@@ -59,6 +61,7 @@ impl People {
             histories: (0..terminals).map(History::new).collect(),
             pushes: BTreeMap::new(),
             has_small_steps,
+            has_cap: false,
             readiness: opt_outs::Readiness::default(),
         }
     }
@@ -165,7 +168,14 @@ impl Oracle {
                 &mut self.coverage,
             )?;
         }
-        Ok(())
+        let mut counts = BTreeMap::<&str, u8>::new();
+        pushes
+            .values()
+            .flat_map(Accepted::counted_users)
+            .for_each(|user| *counts.entry(user).or_default() += 1);
+        ensure(counts.values().all(|count| *count <= CAP), "caps", || {
+            format!("a cap is exceeded: {counts:?}")
+        })
     }
 
     fn accept_personal(
@@ -208,6 +218,8 @@ impl Oracle {
             may_expire: push.ttl_ms < NEVER_MS,
             has_collapse_key: push.options.collapse_key.is_some(),
             options: options.to_vec(),
+            is_under_cap: self.people.has_cap
+                && options.iter().any(|it| matches!(it, AcceptOption::Category(_))),
             waits_for: user.filter(|user| {
                 // It must not overtake a push whose release was deferred.
                 let is_behind = self.people.pushes.values().any(|it| it.waits_for.as_ref() == Some(user));
@@ -235,6 +247,7 @@ impl Oracle {
                     it.is_opted_out = *is_out;
                 });
             }
+            CommandBody::User(change) => self.people.has_cap |= matches!(**change, UserChange::SetRules(..)),
             CommandBody::RecordAppReceipts(report) => {
                 let Some(terminal) = self.terminal_of(report.no) else { return };
                 for push in

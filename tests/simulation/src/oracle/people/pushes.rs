@@ -27,6 +27,8 @@ pub(super) struct Accepted {
     /// All pushes that have a collapse key have the same.
     pub(super) has_collapse_key: bool,
     pub(super) options: Vec<AcceptOption>,
+    /// Whether the cap was set before the push was accepted.
+    pub(super) is_under_cap: bool,
     /// The user for whose device it waits.
     pub(super) waits_for: Option<String>,
     pub(super) recipients: BTreeMap<usize, Recipient>,
@@ -90,6 +92,12 @@ impl Accepted {
         self.options.iter().any(|option| matches!(option, AcceptOption::Category(_)))
     }
 
+    /// Returns the users to whom the push was released under the cap.
+    pub(super) fn counted_users(&self) -> BTreeSet<&str> {
+        let released = self.recipients.values().filter(|it| self.is_under_cap && it.is_released);
+        released.filter_map(|it| it.person.user.as_deref()).collect()
+    }
+
     fn is_due(&self, person: &Person, now: Micros) -> bool {
         self.options.iter().all(|option| match option {
             AcceptOption::AtLocal(local) => local.groups[person.zone()].at_ms <= wall_ms(now),
@@ -138,6 +146,24 @@ impl Accepted {
         check(!is_next_user, "sign-out", "with the next user's credential")?;
         check(!recipient.is_excluded, "status", "although it is dropped, expired or collapsed")?;
 
+        // A template ends with `#variant#user`, where the user is empty without a record.
+        let (text, value) = text.rsplit_once('#').unwrap_or((&text, ""));
+        let is_own = value.is_empty() || history.ever(since, at, |it| it.user.as_deref() == Some(value));
+        check(is_own, "templates", "with another person's values")?;
+        check(
+            text.starts_with('#') == self.options.contains(&AcceptOption::Template),
+            "templates",
+            "without its variant",
+        )?;
+        let user = &recipient.person.user;
+        let of_user = self.recipients.values().filter(|it| user.is_some() && it.person.user == *user);
+        let is_one_variant =
+            !text.starts_with('#') || of_user.filter_map(|it| it.text.as_ref()).all(|other| other == text);
+        check(is_one_variant, "variants", "in another variant than its user's other device")?;
+        if !value.is_empty() {
+            coverage.reach(Branch::TemplateFilled);
+        }
+
         check(recipient.text.as_ref().is_none_or(|first| *first == text), "texts", "with two texts")?;
         let has_texts = self.options.iter().any(|option| matches!(option, AcceptOption::Texts(_)));
         check(!has_texts || history.ever(since, at, |it| it.text() == text), "texts", "in another language")?;
@@ -154,10 +180,10 @@ impl Accepted {
                 coverage.reach(Branch::HeldUntilMorning);
             }
         }
-        if !text.is_empty() {
+        if has_texts && !text.is_empty() {
             coverage.reach(Branch::Translated);
         }
-        self.recipients.entry(terminal).and_modify(|it| it.text = Some(text));
+        self.recipients.entry(terminal).and_modify(|it| it.text = Some(text.to_owned()));
         Ok(())
     }
 
@@ -228,6 +254,9 @@ impl Accepted {
                 State::Dropped(DropReason::LoggedOut) => has_left,
                 State::Dropped(DropReason::OtherDevice) => self.is_settled_by_another(recipient),
                 State::Dropped(DropReason::OptedOut) => has_opted_out,
+                State::Dropped(DropReason::Capped) => {
+                    self.has_category() && tables.sending_rules(AppId::DEFAULT).is_some()
+                }
                 _ => false,
             };
             let is_refuted = recipient.is_excluded && (recipient.text.is_some() || recipient.is_exposed);
@@ -251,6 +280,8 @@ impl Accepted {
                 coverage.reach(Branch::OptedOut);
             } else if state == State::Dropped(DropReason::OtherDevice) {
                 coverage.reach(Branch::OtherDevice);
+            } else if state == State::Dropped(DropReason::Capped) {
+                coverage.reach(Branch::Capped);
             }
         }
         Ok(())
