@@ -6,12 +6,14 @@
 //! - a shared box gets a new user, who receives the push that has waited for them, and nothing of the last user;
 //! - one device of a user settles the other.
 //!
-//! These devices use MQTT. `offline` checks wakes and the inbox, and `burst` checks concurrent calls.
+//! These devices use MQTT. `offline` checks wakes and the inbox, `burst` concurrent calls, and `records` what is
+//! stored and counted for each user.
 
 mod burst;
 mod device;
 mod offline;
 mod phone;
+mod records;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_proto::Level;
@@ -20,7 +22,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use wake_mocks::Mock;
 
-use self::{burst::Burst, device::Device, offline::Offline};
+use self::{burst::Burst, device::Device, offline::Offline, records::Records};
 use crate::faults::Fault;
 
 pub(crate) const APP: &str = "people";
@@ -44,6 +46,8 @@ pub(crate) struct People {
     shared: Device,
     offline: Offline,
     burst: Burst,
+    /// From level 9.
+    records: Option<Records>,
     is_level_9: bool,
     /// Counts the faults.
     round: u32,
@@ -65,6 +69,7 @@ impl People {
             shared: Device::new("box", "guest-0"),
             offline: Box::pin(Offline::start(cluster, mock)).await?,
             burst: Box::pin(Burst::start(cluster)).await?,
+            records: None,
             is_level_9: level >= Level::V0_4.number(),
             round: 0,
             campaign: 0,
@@ -75,6 +80,9 @@ impl People {
         people.laptop.set_profile(cluster, "--time-zone Pacific/Honolulu").await?;
         command(cluster, "terminal register tablet --alias ada").await?;
         command(cluster, "opt-out add --user dee --category sales").await?;
+        if people.is_level_9 {
+            people.records = Some(Box::pin(Records::start(cluster)).await?);
+        }
         Ok(people)
     }
 
@@ -99,6 +107,9 @@ impl People {
         self.send_campaign(cluster).await?;
         self.phone.expect(self.text("enough"));
         self.enough = self.push(cluster, "enough", "--to users(terminal:phone) --enough delivered").await?;
+        if let Some(records) = &mut self.records {
+            Box::pin(records.send(cluster)).await?;
+        }
         self.burst.send(cluster, self.round).await
     }
 
@@ -153,11 +164,17 @@ impl People {
         if fault == Fault::RotateKey {
             self.sign_in(cluster).await?;
             self.burst.sign_in(cluster).await?;
+            if let Some(records) = &mut self.records {
+                records.sign_in(cluster).await?;
+            }
         } else if !self.signs_in_early() {
             self.shared.sign_in(cluster).await?;
         }
         self.check(cluster).await?;
         self.burst.check().await?;
+        if let Some(records) = &self.records {
+            records.check(cluster).await?;
+        }
         self.bedside.expect(self.text("evening"));
         self.bedside.expect(self.text("held"));
         self.bedside.set_profile(cluster, "--time-zone Pacific/Auckland").await?;
