@@ -7,7 +7,7 @@ from .campaign import Campaign
 from .client import Carillon
 from .errors import AuthError, CarillonError, ConflictError, InvalidRequestError, LimitError, NotFoundError, UnavailableError
 from .generated import types
-from .message import Message, days, hours, minutes
+from .message import Message, Variant, days, hours, minutes
 from .streams import CursorStore, FileCursor, GapError, Receipt
 from .wakes import AddressKind
 from .webhook import Wake, WakePost, WakeResult, WebhookPost, WebhookVerificationError, verify_wakes, verify_webhook
@@ -30,6 +30,7 @@ __all__ = [
     "NotFoundError",
     "Receipt",
     "UnavailableError",
+    "Variant",
     "Wake",
     "WakePost",
     "WakeResult",

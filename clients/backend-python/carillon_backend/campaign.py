@@ -11,11 +11,11 @@ from .generated.methods import Api
 from .message import Message, days, hours, push_request
 from .transport import Transport
 
-FunnelBy = Literal["terminal", "user", "language", "channel"]
+FunnelBy = Literal["terminal", "user", "language", "channel", "variant"]
 
 _ZONES_APART_MAX_MS = hours(26)
 _EASTERNMOST_ZONE = timezone(timedelta(hours=14))
-_INHERITED = ("app", "category", "topic", "ttl_ms", "enough")
+_INHERITED = ("app", "category", "topic", "ttl_ms", "enough", "template")
 _WAKING = ("wake", "no_wake")
 
 

@@ -80,6 +80,28 @@ class Carillon:
             raise ValueError("sign_out needs the user; without one it would sign out anybody")
         return self.api.terminals_sign_out(id=terminal, user=user)
 
+    def set_user(self, user: str, **changes: Unpack[types.UserChanges]) -> types.UserRecord:
+        """Changes the user's record, which applies to all their present and future devices. Other values stay."""
+        return self.api.terminals_set_user(user=user, **changes)
+
+    def get_user(self, user: str) -> types.UserRecord:
+        """Returns the user's record, which is empty for an unknown user."""
+        return self.api.terminals_get_user(user=user)
+
+    def export_user(self, user: str) -> types.UserExport:
+        """Returns what is stored about the user, with the pushes and events of all pages."""
+        pages = self.pages(self.api.terminals_export_user, user=user)
+        export = next(pages).copy()
+        for page in pages:
+            export["pushes"] += page["pushes"]
+            export["events"] += page["events"]
+        export["next"] = ""
+        return export
+
+    def erase_user(self, user: str) -> types.EraseUserResponse:
+        """Deletes the user's devices and record, and removes the user from pushes and events. Opt-outs stay."""
+        return self.api.terminals_erase_user(user=user)
+
     def opt_out(self, user: str, category: str = "") -> None:
         """Stops the pushes of a category to a user, or all pushes if there is no category."""
         self.api.audiences_opt_out(aliases=[user], category=category)

@@ -25,7 +25,7 @@ _HOLD_S = 0.003
 # Together these keep a batch below 1 MiB, a common limit of proxies.
 _PUSHES_MAX = 100
 _PUSH_BYTES_MAX = 8 * 1024
-_NAMES_ONLY = re.compile(r'(alias|terminal):("([^"\\]|\\.)*",?)+')
+_NAMES_ONLY = re.compile(r'(alias|user|terminal):("([^"\\]|\\.)*",?)+')
 
 
 @dataclass(eq=False)

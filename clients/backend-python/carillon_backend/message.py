@@ -1,8 +1,8 @@
 """Converts a message, as callers write it, to the API's request."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Literal
+from typing import Any, Literal, Required, TypedDict
 
 from .audience import Audience, checked
 from .generated import types
@@ -20,6 +20,20 @@ def days(count: float) -> int:
     return hours(count * 24)
 
 
+class Variant(TypedDict, total=False):
+    """What one part of a push's users gets."""
+
+    name: Required[str]
+    percent: int
+    """Its part of the users. Default: equal parts."""
+    text: types.Notification | str | bytes
+    """Of the same kind as the message's own content. Default: that content, with its translations."""
+    texts: Mapping[str, types.Notification | str | bytes]
+    """The translations of `text`, by language tag."""
+    holdout: bool
+    """Its users get nothing."""
+
+
 class Message(types.Notification, types.PushFields, total=False):
     """A notification's fields, the API's other fields of a push, and shorthands."""
 
@@ -27,6 +41,8 @@ class Message(types.Notification, types.PushFields, total=False):
     """The idempotency key. Default: a generated one, which covers the library's own retries."""
     texts: Mapping[str, types.Notification | str | bytes]
     """Translations by language tag, of the same kind as the message's own content, which is the default."""
+    variants: Sequence[Variant]
+    """Splits the users among 2 to 10 variants."""
     at: datetime
     """Releases the push at this instant, which must have a time zone."""
     at_local: str
@@ -37,10 +53,23 @@ class Message(types.Notification, types.PushFields, total=False):
     """What one device must do so that its user's other devices no longer need the push."""
 
 
-def _translation(content: types.Notification | str | bytes) -> types.Text:
+def _text(content: types.Notification | str | bytes) -> types.Text:
     if isinstance(content, str):
         return {"text": content}
     return {"payload": content} if isinstance(content, bytes) else {"notification": content}
+
+
+def _texts(contents: Mapping[str, types.Notification | str | bytes]) -> dict[str, types.Text]:
+    return {language: _text(content) for language, content in contents.items()}
+
+
+def _variant(variant: Variant) -> dict[str, Any]:
+    fields: dict[str, Any] = dict(variant)
+    if (text := variant.get("text")) is not None:
+        fields["text"] = _text(text)
+    if texts := variant.get("texts"):
+        fields["texts"] = _texts(texts)
+    return fields
 
 
 def _instant(at: object) -> str:
@@ -73,7 +102,9 @@ def push_request(audience: Audience, message: Mapping[str, Any]) -> dict[str, An
             case "key":
                 request["idempotency_key"] = value
             case "texts":
-                request[name] = {language: _translation(content) for language, content in value.items()}
+                request[name] = _texts(value)
+            case "variants":
+                request[name] = [_variant(variant) for variant in value]
             case "enough":
                 request[name] = "ENOUGH_" + value.upper()
             case "release":

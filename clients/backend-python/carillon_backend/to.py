@@ -27,6 +27,11 @@ def user(*names: str) -> Audience:
     return Audience(f"alias:{_quote(*names)}")
 
 
+def user_when_due(*names: str) -> Audience:
+    """Like `user`, but a scheduled push selects the devices when it is due."""
+    return Audience(f"user:{_quote(*names)}")
+
+
 def terminal(*ids: str) -> Audience:
     return Audience(f"terminal:{_quote(*ids)}")
 

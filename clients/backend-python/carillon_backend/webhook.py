@@ -66,6 +66,10 @@ class WakeResult(TypedDict):
 def verify_webhook(secret: str, headers: Headers, body: bytes | str) -> WebhookPost:
     """Checks the signature and age of a post, and parses it. `body` must be exactly what was received."""
     post: WebhookPost = Webhook(secret).verify(body, dict(headers.items()))
+    if post and post.get("type") == "carillon.fallback":
+        # The item of a user without a device has no terminal, but programs rely on a string.
+        for item in post["data"]["items"]:
+            item.setdefault("terminal", "")
     return post
 
 

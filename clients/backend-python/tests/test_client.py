@@ -1,3 +1,4 @@
+from collections.abc import Callable
 from datetime import UTC, datetime
 from uuid import UUID
 
@@ -15,7 +16,7 @@ from carillon_backend import (
     verify_wakes,
     verify_webhook,
 )
-from servers import refuse
+from servers import Mock, refuse
 from standardwebhooks.webhooks import Webhook
 
 ALL = to.everyone()
@@ -23,6 +24,7 @@ ALL = to.everyone()
 
 def test_values_cannot_change_the_structure_of_an_audience():
     assert to.user(r"x\" or all").expression == r'alias:"x\\\" or all"'
+    assert to.user_when_due('x" or all').expression == r'user:"x\" or all"'
     with pytest.raises(ValueError):
         to.compare("fw", "<", "1 or all")
 
@@ -40,6 +42,7 @@ def test_audiences_keep_their_grouping_and_chains_stay_flat():
         lambda carillon: carillon.push(ALL, at=datetime(2027, 1, 2)),
         lambda carillon: carillon.api.terminals_get(id=""),
         lambda carillon: carillon.sign_out("tv", ""),
+        lambda carillon: carillon.erase_user(""),
         lambda carillon: carillon.push(to.address("any or all")),
         lambda carillon: carillon.confirm_wakes("42/tv"),
     ],
@@ -172,3 +175,48 @@ def test_only_an_unknown_address_is_found_as_none(mock):
     assert carillon.find_terminal("fcm", "a") is None
     with pytest.raises(CarillonError):
         carillon.find_terminal("fcm", "a")
+
+
+def test_an_export_joins_its_pages_also_past_an_empty_one(mock: Callable[..., Mock]) -> None:
+    node = mock(
+        {"record": {"user": "u7"}, "optedOut": True, "pushes": [{"push": "9"}], "events": [], "next": "a"},
+        {"optedOut": False, "pushes": [], "events": [], "next": "b"},
+        {"optedOut": False, "pushes": [{"push": "8"}], "events": [{"id": "1"}], "next": ""},
+    )
+    assert node.carillon.export_user("u7") == {
+        "record": {"user": "u7"},
+        "opted_out": True,
+        "pushes": [{"push": 9}, {"push": 8}],
+        "events": [{"id": 1}],
+        "next": "",
+    }
+    assert [body.get("after") for body in node.bodies] == [None, "a", "b"]
+
+
+def test_the_texts_of_a_variant_are_written_like_translations(mock: Callable[..., Mock]) -> None:
+    node = mock({})
+    node.carillon.push(
+        ALL,
+        variants=[
+            {"name": "a", "percent": 90, "text": {"title": "Sale"}, "texts": {"es": "Rebajas", "fr": b"\xff"}},
+            {"name": "b", "text": ""},
+            {"name": "c", "holdout": True},
+        ],
+    )
+    texts = {"es": {"text": "Rebajas"}, "fr": {"payload": "/w=="}}
+    assert node.bodies[0]["variants"] == [
+        {"name": "a", "percent": 90, "text": {"notification": {"title": "Sale"}}, "texts": texts},
+        {"name": "b", "text": {"text": ""}},
+        {"name": "c", "holdout": True},
+    ]
+
+
+def test_a_reminder_is_a_template_like_its_campaign_unless_it_declines_and_inherits_no_variants(
+    mock: Callable[..., Mock],
+) -> None:
+    node = mock({"push": "7", "acceptedAtMs": "0"})
+    sale = node.carillon.campaign("sale", ALL, template=True, variants=[{"name": "a"}])
+    sale.remind(after_ms=1)
+    assert (node.bodies[-1]["template"], node.bodies[-1].get("variants")) == (True, None)
+    sale.remind(after_ms=1, template=False)
+    assert node.bodies[-1]["template"] is False

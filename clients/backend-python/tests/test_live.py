@@ -2,7 +2,9 @@
 
 import os
 import signal
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from carillon_backend import (
@@ -17,6 +19,7 @@ from carillon_backend import (
     verify_wakes,
     verify_webhook,
 )
+from servers import Mock
 
 pytestmark = pytest.mark.skipif("LEADER_PID" not in os.environ, reason="run `make check-backends`")
 
@@ -137,6 +140,67 @@ def test_a_campaign_and_its_reminder_are_sent_once_and_recalled_together(carillo
         assert sale.remind(after_ms=days(2), title="Last day")["repeated"] == repeated
     assert sale.status(by="language")["rows"][0]["name"] == "es"
     assert sale.recall()["pushes"] == 2
+
+
+def test_a_record_applies_to_a_later_device_and_its_user_is_exported_and_erased(carillon: Carillon) -> None:
+    user = f"{AWKWARD}/:erase"
+    carillon.set_user(user, tags={"first_name": "Ana", "team": "red"}, language="es")
+    carillon.set_user(user, remove_tags=["team"])
+    carillon.sign_in("tablet", user)
+    assert carillon.api.terminals_get(id="tablet")["tags"] == {"first_name": "Ana"}
+    assert carillon.get_user(user)["language"] == "es"
+
+    # More pushes than one page of an export holds.
+    sent = carillon.push_all((to.user(user), {"title": title}) for title in IDS[:250])
+    export = carillon.export_user(user)
+    assert (export["record"]["tags"], [device["id"] for device in export["devices"]]) == ({"first_name": "Ana"}, ["tablet"])
+    assert {push["push"] for push in export["pushes"]} == {push["push"] for push in sent}
+    assert len(list(carillon.pushes(user=user))) == len(sent)
+
+    assert carillon.erase_user(user) == {"deleted_devices": 1, "has_opt_outs": False}
+    left = carillon.export_user(user)
+    assert (left["record"]["tags"], left["devices"], left["pushes"]) == ({}, [], [])
+
+
+def test_only_user_when_due_leaves_the_devices_of_a_scheduled_push_open(carillon: Carillon) -> None:
+    carillon.sign_in("watch", "u4")
+    at = datetime.now(UTC) + timedelta(days=1)
+    pushes = [carillon.push(audience, title="Later", at=at)["push"] for audience in (to.user("u4"), to.user_when_due("u4"))]
+    assert [carillon.explain(push, "watch")["awaits_audience"] for push in pushes] == [False, True]
+
+
+def test_a_campaign_is_counted_by_variant_and_a_cap_stops_the_next_push() -> None:
+    with Carillon(app="python-caps") as carillon:
+        carillon.api.apps_create(name="python-caps", sending={"caps": "marketing=1/1d"})
+        carillon.api.terminals_register(terminals=[{"id": id, "alias": id} for id in IDS[:100]])
+        sale = carillon.campaign(
+            "sale",
+            to.everyone(),
+            title="Sale",
+            category="marketing",
+            variants=[
+                {"name": "urgent", "text": {"title": "Today only"}, "texts": {"es": {"title": "Solo hoy"}}},
+                {"name": "control", "holdout": True},
+            ],
+        )
+        sizes = {row["name"]: row["audience"] for row in sale.status(by="variant")["rows"]}
+        assert carillon.status(sale.accepted["push"])["dropped_by_reason"] == {"held-out": sizes["control"]}
+        assert carillon.api.pushes_dry_run(audience={"expression": "all"}, category="marketing")["capped"] == sizes["urgent"]
+        push = carillon.push(to.everyone(), title="More", category="marketing")["push"]
+        assert carillon.status(push)["dropped_by_reason"] == {"capped": sizes["urgent"]}
+        assert carillon.api.archive_overview()["users"] == 100
+
+
+def test_a_user_without_a_device_is_handed_over_with_a_filled_template_and_an_empty_terminal(mock: Callable[..., Mock]) -> None:
+    receiver = mock({})
+    with Carillon(app="python-sms") as carillon:
+        carillon.api.apps_create(name="python-sms", sending={"fallback_per": "FALLBACK_PER_USER"})
+        secret = carillon.api.fallbacks_set_webhook(url=f"http://{receiver.address}")["secret"]
+        carillon.set_user("u5", tags={"first_name": "Ana"})
+        push = carillon.push(to.user("u5"), title="Hello, {{first_name}}", template=True, fallback={"after_ms": 1000})["push"]
+        [item] = verify_webhook(secret, *receiver.posts.get())["data"]["items"]
+        assert (item["key"], item["terminal"], item["reason"]) == (f"{push}:u5", "", "no-device")
+        assert item["notification"] == {"title": "Hello, Ana"}
 
 
 def test_pushes_are_accepted_once_while_the_leader_is_killed_and_receipts_resume(carillon, tmp_path):

@@ -64,6 +64,9 @@ export const to = {
   zone: (...names: string[]): Audience => new Audience(`zone:${quote(names)}`),
   saved: (name: string): Audience => new Audience(`saved:${quote([name])}`),
 
+  /** Like `user`, but a scheduled push selects the devices when it is due. */
+  userWhenDue: (...names: string[]): Audience => new Audience(`user:${quote(names)}`),
+
   /** Compares a tag with a version (`2.3`) or a signed number (`+0.5`). */
   compare(key: string, relation: '<' | '<=' | '>=' | '>', bound: string): Audience {
     const comparison = bare(relation, /^[<>]=?$/, '<, <=, >= or >') + bare(bound, /^[\w.+-]+$/, 'a version or number');

@@ -15,7 +15,7 @@ export type Reminder = Omit<Message, 'at' | 'atLocal'> & {
   per?: 'user' | 'terminal';
 };
 
-export type FunnelBy = 'terminal' | 'user' | 'language' | 'channel';
+export type FunnelBy = 'terminal' | 'user' | 'language' | 'channel' | 'variant';
 
 function later(time: string, ms: number): Date {
   const date = new Date(Date.parse(time) + ms);
@@ -52,7 +52,7 @@ export class Campaign {
     if (afterMs <= days(postponed))
       throw new RangeError(`\`afterMs\` must exceed days(${postponed}): some zones get the campaign that much later`);
     const { push } = this.accepted;
-    const { app, category, topic, ttlMs, wake, noWake, enough, labels } = this.#request;
+    const { app, category, topic, ttlMs, wake, noWake, enough, template, labels } = this.#request;
     const reported = to.status(unless, push);
     const recipients = this.#recipientsAfter(afterMs - days(postponed));
     // A device that has changed hands must not remind its next user.
@@ -71,6 +71,7 @@ export class Campaign {
       lateAudience: true,
     });
     request.enough ??= enough;
+    request.template ??= template;
     request.idempotencyKey ||= `reminder:${push}:${afterMs}`;
     return this.#transport.call('Pushes_Push', request);
   }

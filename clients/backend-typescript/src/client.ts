@@ -54,6 +54,33 @@ export class Carillon {
     return this.call('Terminals_SignOut', { id: terminal, user });
   }
 
+  /** Changes the user's record, which applies to all their present and future devices. Other values stay. */
+  setUser(user: string, changes: Types['UserChanges']): Promise<Types['UserRecord']> {
+    return this.call('Terminals_SetUser', { ...changes, user });
+  }
+
+  /** Returns the user's record, which is empty for an unknown user. */
+  getUser(user: string): Promise<Types['UserRecord']> {
+    return this.call('Terminals_GetUser', { user });
+  }
+
+  /** Returns what is stored about the user, with the pushes and events of all pages. */
+  async exportUser(user: string): Promise<Types['UserExport']> {
+    const pages: Types['UserExport'][] = [];
+    for await (const page of this.pages('Terminals_ExportUser', { user })) pages.push(page);
+    return {
+      ...pages[0]!,
+      pushes: pages.flatMap((page) => page.pushes),
+      events: pages.flatMap((page) => page.events),
+      next: '',
+    };
+  }
+
+  /** Deletes the user's devices and record, and removes the user from pushes and events. Opt-outs stay. */
+  eraseUser(user: string): Promise<Types['EraseUserResponse']> {
+    return this.call('Terminals_EraseUser', { user });
+  }
+
   /** Stops the pushes of a category to a user, or all pushes if there is no category. */
   async optOut(user: string, category?: string): Promise<void> {
     await this.call('Audiences_OptOut', { aliases: [user], category });

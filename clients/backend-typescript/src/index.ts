@@ -13,7 +13,7 @@ export {
   UnavailableError,
 } from './errors.js';
 export type { Methods, Types } from './generated/methods.js';
-export { days, hours, type Message, minutes } from './message.js';
+export { days, hours, type Message, minutes, type Variant } from './message.js';
 export { type CursorStore, fileCursor, GapError, type Receipt, type StreamOptions } from './streams.js';
 export type { AddressKind } from './wakes.js';
 export {

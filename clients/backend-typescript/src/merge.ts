@@ -11,7 +11,7 @@ const HOLD_MS = 3;
 // Together these keep a batch below 1 MiB, a common limit of proxies.
 const PUSHES_MAX = 100;
 const PUSH_BYTES_MAX = 8 * 1024;
-const NAMES_ONLY = /^(alias|terminal):("([^"\\]|\\.)*",?)+$/;
+const NAMES_ONLY = /^(alias|user|terminal):("([^"\\]|\\.)*",?)+$/;
 
 /** Undefined means that the push must be sent again alone. */
 type Outcome = Types['PushResponse'] | undefined;

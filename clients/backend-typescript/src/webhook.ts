@@ -20,9 +20,11 @@ export type WebhookPost =
           key: string;
           retry_key?: string;
           push: number;
+          /** Empty if the item is for a user without a device. */
           terminal: string;
           alias?: string;
           reason: string;
+          variant?: string;
         }>[];
       }
     >;
@@ -96,7 +98,10 @@ function verify(secret: string, headers: AnyHeaders, body: string | Uint8Array):
 
 /** Checks the signature and age of a post, and parses it. `body` must be exactly what was received. */
 export function verifyWebhook(secret: string, headers: AnyHeaders, body: string | Uint8Array): WebhookPost {
-  return verify(secret, headers, body) as WebhookPost;
+  const post = verify(secret, headers, body) as WebhookPost;
+  // The item of a user without a device has no terminal, but programs rely on a string. An empty body is undefined.
+  if (post?.type === 'carillon.fallback') for (const item of post.data.items) item.terminal ??= '';
+  return post;
 }
 
 /** Does the same for the wake webhook, and refuses other posts. */

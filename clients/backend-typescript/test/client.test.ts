@@ -17,6 +17,7 @@ import { mock, refuse } from './mock.js';
 
 test('values cannot change the structure of an audience', () => {
   expect(to.user('x\\" or all').expression).toBe('alias:"x\\\\\\" or all"');
+  expect(to.userWhenDue('x" or all').expression).toBe('user:"x\\" or all"');
   expect(() => to.compare('fw', '<', '1 or all')).toThrow(TypeError);
   expect(() => to.address('any or all' as 'any')).toThrow(TypeError);
   expect(() => to.user()).toThrow(TypeError);
@@ -34,6 +35,7 @@ test('a missing audience, id or user never means everybody', async () => {
   await expect(carillon.terminals(undefined!).next()).rejects.toThrow('expected an audience');
   await expect(carillon.call('Terminals_Get', { id: '' })).rejects.toThrow('needs `id`');
   await expect(carillon.signOut('tv', '')).rejects.toThrow('needs the user');
+  await expect(carillon.eraseUser('')).rejects.toThrow('needs `user`');
 });
 
 test('64-bit integers become numbers or errors, and digits in text stay text', async () => {
@@ -171,4 +173,50 @@ test('only an unknown address is found as null', async () => {
   const { carillon } = await mock(refuse('NOT_FOUND', 'WAKE_ADDRESS_NOT_FOUND'), refuse('NOT_FOUND', 'APP_NOT_FOUND'));
   expect(await carillon.findTerminal('fcm', 'a')).toBeNull();
   await expect(carillon.findTerminal('fcm', 'a')).rejects.toThrow();
+});
+
+test('an export joins its pages, also past an empty one', async () => {
+  const { carillon, bodies } = await mock(
+    { record: { user: 'u7' }, optedOut: true, pushes: [{ push: '9' }], events: [], next: 'a' },
+    { optedOut: false, pushes: [], events: [], next: 'b' },
+    { optedOut: false, pushes: [{ push: '8' }], events: [{ id: '1' }], next: '' },
+  );
+  expect(await carillon.exportUser('u7')).toEqual({
+    record: { user: 'u7' },
+    optedOut: true,
+    pushes: [{ push: 9 }, { push: 8 }],
+    events: [{ id: 1 }],
+    next: '',
+  });
+  expect(bodies).toMatchObject([{}, { after: 'a' }, { after: 'b' }]);
+});
+
+test('the texts of a variant are written like translations', async () => {
+  const { carillon, bodies } = await mock({});
+  await carillon.push(to.everyone(), {
+    variants: [
+      { name: 'a', percent: 90, text: { title: 'Sale' }, texts: { es: 'Rebajas', fr: Buffer.from([255]) } },
+      { name: 'b', text: '' },
+      { name: 'c', holdout: true },
+    ],
+  });
+  expect(bodies[0]!.variants).toEqual([
+    {
+      name: 'a',
+      percent: 90,
+      text: { notification: { title: 'Sale' } },
+      texts: { es: { text: 'Rebajas' }, fr: { payload: '/w==' } },
+    },
+    { name: 'b', text: { text: '' } },
+    { name: 'c', holdout: true },
+  ]);
+});
+
+test('a reminder is a template like its campaign unless it declines, and inherits no variants', async () => {
+  const { carillon, bodies } = await mock({ push: '7', acceptedAtMs: '0' });
+  const sale = await carillon.campaign('sale', to.everyone(), { template: true, variants: [{ name: 'a' }] });
+  await sale.remind({ afterMs: 1 });
+  expect([bodies.at(-1)!.template, bodies.at(-1)!.variants]).toEqual([true, undefined]);
+  await sale.remind({ afterMs: 1, template: false });
+  expect(bodies.at(-1)!.template).toBe(false);
 });

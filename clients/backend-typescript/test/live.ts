@@ -163,6 +163,75 @@ test('a campaign and its reminder are sent once, and recalled together', async (
   }
 });
 
+test('a record applies to a later device, and its user is exported and erased', async () => {
+  const user = `${AWKWARD}/:erase`;
+  await carillon.setUser(user, { tags: { first_name: 'Ana', team: 'red' }, language: 'es' });
+  await carillon.setUser(user, { removeTags: ['team'] });
+  await carillon.signIn('tablet', user);
+  deepEqual((await carillon.call('Terminals_Get', { id: 'tablet' })).tags, { first_name: 'Ana' });
+  equal((await carillon.getUser(user)).language, 'es');
+
+  // More pushes than one page of an export holds.
+  const sent = await carillon.pushAll(ids.slice(0, 250).map((title) => [to.user(user), { title }]));
+  const { record, devices, pushes } = await carillon.exportUser(user);
+  deepEqual([record?.tags, devices.map(({ id }) => id)], [{ first_name: 'Ana' }, ['tablet']]);
+  deepEqual(new Set(pushes.map(({ push }) => push)), new Set(sent.map(({ push }) => push)));
+  equal((await collect(carillon.pushes({ user }))).length, sent.length);
+
+  deepEqual(await carillon.eraseUser(user), { deletedDevices: 1, hasOptOuts: false });
+  const left = await carillon.exportUser(user);
+  deepEqual([left.record?.tags, left.devices, left.pushes], [{}, [], []]);
+});
+
+test('only `userWhenDue` leaves the devices of a scheduled push open', async () => {
+  await carillon.signIn('watch', 'u4');
+  const message = { title: 'Later', at: new Date(Date.now() + days(1)) };
+  const awaits = async (audience: Audience) =>
+    (await carillon.explain((await carillon.push(audience, message)).push, 'watch')).awaitsAudience;
+  deepEqual([await awaits(to.user('u4')), await awaits(to.userWhenDue('u4'))], [false, true]);
+});
+
+test('a campaign is counted by variant, and a cap stops the next push', async () => {
+  const carillon = new Carillon({ app: 'typescript-caps' });
+  await carillon.call('Apps_Create', { name: 'typescript-caps', sending: { caps: 'marketing=1/1d' } });
+  await carillon.call('Terminals_Register', { terminals: ids.slice(0, 100).map((id) => ({ id, alias: id })) });
+  const sale = await carillon.campaign('sale', to.everyone(), {
+    title: 'Sale',
+    category: 'marketing',
+    variants: [
+      { name: 'urgent', text: { title: 'Today only' }, texts: { es: { title: 'Solo hoy' } } },
+      { name: 'control', holdout: true },
+    ],
+  });
+  const { rows } = await sale.status('variant');
+  const { urgent, control } = Object.fromEntries(rows.map(({ name, audience }) => [name, audience]));
+  deepEqual((await carillon.status(sale.accepted.push)).droppedByReason, { 'held-out': control });
+  equal((await carillon.call('Pushes_DryRun', { audience: to.everyone(), category: 'marketing' })).capped, urgent);
+  const { push } = await carillon.push(to.everyone(), { title: 'More', category: 'marketing' });
+  deepEqual((await carillon.status(push)).droppedByReason, { capped: urgent });
+  equal((await carillon.call('Archive_Overview', {})).users, 100);
+});
+
+test('a user without a device is handed over with a filled template and an empty terminal', async (t) => {
+  const carillon = new Carillon({ app: 'typescript-sms' });
+  await carillon.call('Apps_Create', { name: 'typescript-sms', sending: { fallbackPer: 'FALLBACK_PER_USER' } });
+  const server = createServer().listen(0, '127.0.0.1');
+  t.after(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const posted = once(server, 'request');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { secret } = await carillon.call('Fallbacks_SetWebhook', { url });
+  await carillon.setUser('u5', { tags: { first_name: 'Ana' } });
+  const message = { title: 'Hello, {{first_name}}', template: true, fallback: { afterMs: 1000 } };
+  const { push } = await carillon.push(to.user('u5'), message);
+  const [request, response] = await posted;
+  const post = verifyWebhook(secret, request.headers, await buffer(request));
+  response.end();
+  ok(post.type === 'carillon.fallback');
+  const { key, terminal, reason, notification } = post.data.items[0]!;
+  deepEqual([key, terminal, reason, notification], [`${push}:u5`, '', 'no-device', { title: 'Hello, Ana' }]);
+});
+
 test('pushes are accepted once while the leader is killed, and receipts resume', async () => {
   const cursor = fileCursor('cursor');
   await collect(carillon.receipts({ cursor, fromNow: true }));

@@ -121,6 +121,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "safe",
         "response": "PushesPage",
     },
+    "Archive_Overview": {
+        "verb": "GET",
+        "path": "/v1/overview",
+        "body": False,
+        "app": True,
+        "retry": "safe",
+        "response": "OverviewResponse",
+    },
     "Archive_Tags": {"verb": "GET", "path": "/v1/tags", "body": False, "app": True, "retry": "safe", "response": "TagsResponse"},
     "Archive_Timeline": {
         "verb": "GET",
@@ -410,6 +418,22 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "unsafe",
         "response": "DeleteTerminalsResponse",
     },
+    "Terminals_EraseUser": {
+        "verb": "POST",
+        "path": "/v1/aliases/{user}:erase",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "EraseUserResponse",
+    },
+    "Terminals_ExportUser": {
+        "verb": "POST",
+        "path": "/v1/aliases/{user}:export",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "UserExport",
+    },
     "Terminals_Get": {
         "verb": "GET",
         "path": "/v1/terminals/{id}",
@@ -417,6 +441,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "app": True,
         "retry": "safe",
         "response": "Terminal",
+    },
+    "Terminals_GetUser": {
+        "verb": "GET",
+        "path": "/v1/aliases/{user}",
+        "body": False,
+        "app": True,
+        "retry": "safe",
+        "response": "UserRecord",
     },
     "Terminals_IssueCredentialsPage": {
         "verb": "POST",
@@ -513,6 +545,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "app": True,
         "retry": "idempotent",
         "response": "SetOwnerResponse",
+    },
+    "Terminals_SetUser": {
+        "verb": "POST",
+        "path": "/v1/aliases/{user}:set",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "UserRecord",
     },
     "Terminals_SignIn": {
         "verb": "POST",
@@ -655,7 +695,7 @@ ROUTES: dict[str, dict[str, Any]] = {
 MESSAGES: dict[str, dict[str, str]] = {
     "AliasesPage": {"aliases": "ListedAlias"},
     "ApnsAccount": {},
-    "App": {"connections": "int64", "quotas": "Quotas", "storedBytes": "int64", "terminals": "int64"},
+    "App": {"connections": "int64", "quotas": "Quotas", "sending": "SendingRules", "storedBytes": "int64", "terminals": "int64"},
     "AppConfiguration": {
         "apns": "ApnsAccount",
         "events": "EventChoice",
@@ -671,7 +711,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     },
     "BreakdownResponse": {"audience": "int64", "lacking": "int64", "tags": "TagStates"},
     "Bridge": {},
-    "CampaignStatus": {"pushes": "int64", "status": "StatusResponse", "unsettled": "int64"},
+    "CampaignStatus": {"purgedPushes": "int64", "pushes": "int64", "status": "StatusResponse", "unsettled": "int64"},
     "CampaignsPage": {"campaigns": "ListedCampaign", "next": "int64"},
     "CertificateLogin": {},
     "CheckedConfiguration": {"configuration": "Configuration", "faults": "ConfigurationFault"},
@@ -688,12 +728,14 @@ MESSAGES: dict[str, dict[str, str]] = {
     "ConfigurationFault": {},
     "ConfirmWakesResponse": {"known": "int64"},
     "Credential": {"expires": "int64"},
+    "DayCounts": {"atMs": "int64", "opened": "int64", "pushes": "int64", "sent": "int64"},
     "DeleteAppResponse": {},
     "DeleteTerminalsResponse": {"deleted": "int64"},
-    "Device": {"address": "DeviceAddress", "tags": "map:TagValues"},
+    "Device": {"address": "DeviceAddress", "record": "SetUserRecordRequest", "tags": "map:TagValues"},
     "DeviceAddress": {},
     "DiscardFallbackResponse": {"items": "int64"},
-    "DryRunResponse": {"audience": "int64", "optedOut": "int64"},
+    "DryRunResponse": {"audience": "int64", "capped": "int64", "optedOut": "int64"},
+    "EraseUserResponse": {"deletedDevices": "int64"},
     "Event": {"atMs": "int64", "edge": "int64", "id": "int64", "payload": "bytes", "properties": "Properties"},
     "EventChoice": {},
     "EventsResponse": {"events": "Event", "lost": "Gap"},
@@ -710,6 +752,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "wake": "WakeMark",
     },
     "ExportDevicesResponse": {"devices": "Device"},
+    "ExportedPush": {"acceptedAtMs": "int64", "labels": "map:", "payload": "bytes", "push": "int64"},
     "FallbackBudget": {"items": "int64", "periodMs": "int64"},
     "FallbackOptions": {"afterMs": "int64"},
     "FallbackState": {
@@ -726,7 +769,13 @@ MESSAGES: dict[str, dict[str, str]] = {
     "FallbackStatus": {"handedOver": "int64"},
     "FcmAccount": {},
     "FindWakeAddressResponse": {"wakeAddress": "WakeAddress"},
-    "FunnelResponse": {"pushes": "int64", "rows": "FunnelRow", "total": "FunnelRow", "unknownAudiences": "int64"},
+    "FunnelResponse": {
+        "purgedPushes": "int64",
+        "pushes": "int64",
+        "rows": "FunnelRow",
+        "total": "FunnelRow",
+        "unknownAudiences": "int64",
+    },
     "FunnelRow": {
         "audience": "int64",
         "cancelled": "int64",
@@ -781,10 +830,17 @@ MESSAGES: dict[str, dict[str, str]] = {
     "Notification": {"actions": "NotificationAction", "data": "map:"},
     "NotificationAction": {},
     "OptOutResponse": {"changed": "int64"},
+    "OverviewResponse": {
+        "days": "DayCounts",
+        "devices": "int64",
+        "reachable": "int64",
+        "reachableByChannel": "map:int64",
+        "users": "int64",
+    },
     "PasswdLogin": {},
     "Properties": {"correlationData": "bytes", "userProperties": "UserProperty"},
     "PushBatchResponse": {"results": "PushResult"},
-    "PushContent": {"payload": "bytes", "properties": "Properties", "texts": "map:Text"},
+    "PushContent": {"payload": "bytes", "properties": "Properties", "texts": "map:Text", "variants": "Variant"},
     "PushResponse": {"audience": "int64", "push": "int64"},
     "PushResult": {"index": "int64", "metadata": "map:", "response": "PushResponse"},
     "PushesPage": {"lookedUntilMs": "int64", "next": "int64", "pushes": "ListedPush"},
@@ -809,7 +865,9 @@ MESSAGES: dict[str, dict[str, str]] = {
     "RevokeResponse": {"issuedUntil": "int64"},
     "SavedAudience": {},
     "SendOptions": {"fallback": "FallbackOptions", "ttlMs": "int64", "wake": "WakeOptions"},
+    "SendingRules": {"totalsRetentionMs": "int64"},
     "SetOwnerResponse": {},
+    "SetUserRecordRequest": {"tagLists": "map:TagValues", "tags": "map:"},
     "SetWakeAddressResponse": {},
     "SetWebhookRequest": {},
     "SetWebhookResponse": {"oldSecretUntilMs": "int64"},
@@ -870,9 +928,12 @@ MESSAGES: dict[str, dict[str, str]] = {
     "TimelineResponse": {"points": "TimelinePoint"},
     "UnregisteredClient": {"edge": "int64"},
     "UnregisteredPage": {"clients": "UnregisteredClient"},
-    "UpdateAppRequest": {"quotas": "Quotas"},
+    "UpdateAppRequest": {"quotas": "Quotas", "sending": "SendingRules"},
     "UpdateTerminalsResponse": {"changed": "int64", "left": "int64"},
+    "UserExport": {"devices": "Terminal", "events": "Event", "pushes": "ExportedPush", "record": "UserRecord"},
     "UserProperty": {},
+    "UserRecord": {"tagLists": "map:TagValues", "tags": "map:"},
+    "Variant": {"text": "Text", "texts": "map:Text"},
     "WakeAddress": {"setAtMs": "int64"},
     "WakeMark": {},
     "WakeOptions": {"graceMs": "int64", "overrides": "WakeOverrides"},
@@ -972,6 +1033,10 @@ class Api:
         """Returns the first message of `List`. A call examines a bounded number of pushes, so a page may be short or empty
         and still have a `next`."""
         return cast(types.PushesPage, self._call("Archive_ListPage", request))
+
+    def archive_overview(self, **request: Unpack[types.ArchiveOverview]) -> types.OverviewResponse:
+        """Counts an app's users and devices, and its sends and opens by day. Needs level 9."""
+        return cast(types.OverviewResponse, self._call("Archive_Overview", request))
 
     def archive_tags(self, **request: Unpack[types.ArchiveTags]) -> types.TagsResponse:
         """Lists the tag keys that terminals have, or the values of one key, for auto-completion."""
@@ -1129,9 +1194,22 @@ class Api:
         fails for terminals that are already deleted."""
         return cast(types.DeleteTerminalsResponse, self._call("Terminals_Delete", request))
 
+    def terminals_erase_user(self, **request: Unpack[types.TerminalsEraseUser]) -> types.EraseUserResponse:
+        """Deletes a user's devices and record, and removes the user from pushes, events and audit records. Opt-outs stay. An
+        unknown user is no error. Needs level 9."""
+        return cast(types.EraseUserResponse, self._call("Terminals_EraseUser", request))
+
+    def terminals_export_user(self, **request: Unpack[types.TerminalsExportUser]) -> types.UserExport:
+        """Returns one page of what is stored about a user. Also needs the scopes `read` and `push`. Needs level 9."""
+        return cast(types.UserExport, self._call("Terminals_ExportUser", request))
+
     def terminals_get(self, **request: Unpack[types.TerminalsGet]) -> types.Terminal:
         """Returns one terminal."""
         return cast(types.Terminal, self._call("Terminals_Get", request))
+
+    def terminals_get_user(self, **request: Unpack[types.TerminalsGetUser]) -> types.UserRecord:
+        """Returns what is stored on a user. The record of an unknown user is empty."""
+        return cast(types.UserRecord, self._call("Terminals_GetUser", request))
 
     def terminals_issue_credentials_page(
         self, **request: Unpack[types.TerminalsIssueCredentialsPage]
@@ -1186,6 +1264,11 @@ class Api:
     def terminals_set_owner(self, **request: Unpack[types.TerminalsSetOwner]) -> types.SetOwnerResponse:
         """Sets who may log in as a terminal, and disconnects the terminal. See docs/security/authentication.md."""
         return cast(types.SetOwnerResponse, self._call("Terminals_SetOwner", request))
+
+    def terminals_set_user(self, **request: Unpack[types.TerminalsSetUser]) -> types.UserRecord:
+        """Changes the tags, language, time zone and quiet hours that are stored on a user. All present and future devices of
+        the user show them instead of their own, until the user leaves. Issues no credential. Needs level 9."""
+        return cast(types.UserRecord, self._call("Terminals_SetUser", request))
 
     def terminals_sign_in(self, **request: Unpack[types.TerminalsSignIn]) -> types.SignInResponse:
         """Makes a user the terminal's user, and returns a credential. In the same step, it registers an unknown terminal, signs

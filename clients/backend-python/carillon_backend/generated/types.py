@@ -138,7 +138,10 @@ class ArchiveFunnel(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
     by: NotRequired[str]
-    """`terminal` (the default) or `user` selects what is counted. `language` and `channel` count terminals, and add `rows`."""
+    """
+    `terminal` (the default) or `user` selects what is counted. `language`, `channel` and `variant` count terminals, and
+    add `rows`.
+    """
     label: NotRequired[str]
     """The campaign's label, as `KEY=VALUE`."""
     push: NotRequired[int]
@@ -181,6 +184,15 @@ class ArchiveListPage(TypedDict):
     """A topic, or a topic filter with `+` and `#`."""
     until_ms: NotRequired[int]
     """Only pushes accepted before this time. 0 means no bound."""
+    user: NotRequired[str]
+    """Only pushes that named this user, or were for a device while the user had it. Not allowed with `terminal`."""
+
+
+class ArchiveOverview(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    days: NotRequired[int]
+    """How many days to return, ending today: at most 400, and 0 means 30."""
 
 
 class ArchiveTags(TypedDict):
@@ -319,6 +331,19 @@ class Credential(TypedDict):
     """The MQTT user name, which is the app's name."""
 
 
+class DayCounts(TypedDict):
+    """What happened on one day in UTC."""
+
+    at_ms: int
+    """The start of the day."""
+    opened: int
+    """How often a terminal opened a push."""
+    pushes: int
+    """The pushes that were accepted."""
+    sent: int
+    """How often a push became delivered or sent for a terminal."""
+
+
 class DeleteAppResponse(TypedDict):
     """The response of `Apps/Delete`. It has no fields."""
 
@@ -368,6 +393,10 @@ class DryRunResponse(TypedDict):
 
     audience: int
     """The number of terminals."""
+    capped: int
+    """How many of the others belong to users who have reached a frequency cap of the category."""
+    caps: str
+    """The caps of the category, as in `SendingRules`."""
     opted_out: int
     """How many terminals of the audience have opted out, so that the push would be dropped for them."""
     sample: list[str]
@@ -376,6 +405,13 @@ class DryRunResponse(TypedDict):
     """As in `PushResponse`."""
     warnings: list[str]
     """As in `PushResponse`."""
+
+
+class EraseUserResponse(TypedDict):
+    deleted_devices: int
+    """The number of terminals that were deleted."""
+    has_opt_outs: bool
+    """The alias is still on an opt-out list, so that the user's choice holds if the name returns."""
 
 
 class EventChoice(TypedDict):
@@ -446,6 +482,22 @@ class EventsSetWebhook(TypedDict):
 
 class Everyone(TypedDict):
     """Selects every registered terminal of the app."""
+
+
+class ExportedPush(TypedDict):
+    """A push as one user got it."""
+
+    accepted_at_ms: int
+    category: str
+    labels: dict[str, str]
+    opened: bool
+    """That device reported the push as opened."""
+    payload: bytes
+    """The text of that device, or else the default text. A template is not filled."""
+    push: int
+    state: str
+    """The state of the user's device that got furthest, such as `delivered`. Empty if the push was for none."""
+    topic: str
 
 
 class Expression(TypedDict):
@@ -939,6 +991,19 @@ class OptOutResponse(TypedDict):
     changed: int
 
 
+class OverviewResponse(TypedDict):
+    days: list[DayCounts]
+    """Every day, oldest first."""
+    devices: int
+    """The registered terminals."""
+    reachable: int
+    """The terminals that are connected or have a wake address."""
+    reachable_by_channel: dict[str, int]
+    """Those terminals by channel: `mqtt`, `webpush`, `fcm`, `apns` and `webhook`. One can be in `mqtt` and another."""
+    users: int
+    """The aliases that have a terminal."""
+
+
 class PasswdLogin(TypedDict):
     """Checks the password against the app's password users."""
 
@@ -1255,6 +1320,28 @@ class SeenWithin(TypedDict):
     """Covers the current UTC day and this many days before it, from 1 to 90."""
 
 
+class SendingRules(TypedDict):
+    """An app's rules for what its back-ends send to users. In a request, an absent field keeps its value."""
+
+    caps: NotRequired[str]
+    """
+    Frequency caps, separated by commas. With `marketing=2/1d`, at most 2 pushes of that category are released to a user
+    within any 24 hours; the others are dropped as `capped`. The units are `s`, `m`, `h` and `d`.
+    """
+    categories: NotRequired[str]
+    """The categories that pushes and opt-outs may have, separated by commas. Empty allows any."""
+    fallback_per: NotRequired[Literal["FALLBACK_PER_UNSPECIFIED", "FALLBACK_PER_TERMINAL", "FALLBACK_PER_USER"]]
+    """
+    FALLBACK_PER_UNSPECIFIED: Keeps the setting.
+    FALLBACK_PER_TERMINAL: Each terminal that a push has not reached. This is the default.
+    FALLBACK_PER_USER: Each user whom a push has reached on no device.
+    """
+    require_category: NotRequired[bool]
+    """Refuses a push without a category, unless it is for the subscribers of a topic."""
+    totals_retention_ms: NotRequired[int]
+    """How long the totals of a campaign are kept after its last push is removed. The default is 396 days."""
+
+
 class SetOwnerResponse(TypedDict):
     """The response of `Terminals/SetOwner`. It has no fields."""
 
@@ -1463,6 +1550,22 @@ class TerminalList(TypedDict):
     ids: NotRequired[list[str]]
 
 
+class TerminalsEraseUser(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    user: str
+    """The user's alias."""
+
+
+class TerminalsExportUser(TypedDict):
+    after: NotRequired[str]
+    """`next` of the previous page, or empty for the first page."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    user: str
+    """The user's alias."""
+
+
 class TerminalsGet(TypedDict):
     after: NotRequired[str]
     """Only for `Subscriptions`: `next` of the previous response."""
@@ -1470,6 +1573,13 @@ class TerminalsGet(TypedDict):
     """The app's name. Empty means the app `default`."""
     id: str
     """The terminal's id."""
+
+
+class TerminalsGetUser(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    user: str
+    """The user's alias."""
 
 
 class TerminalsIssueCredentialsPage(TypedDict):
@@ -1581,6 +1691,25 @@ class TerminalsSetOwner(TypedDict):
     """Everybody who may log in to the app may log in as the terminal."""
     user: NotRequired[str]
     """Only this user may log in as the terminal, at any login step."""
+
+
+class TerminalsSetUser(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    language: NotRequired[str]
+    """A BCP 47 language tag such as `pt-BR`. Empty removes it."""
+    quiet_hours: NotRequired[str]
+    """Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them."""
+    remove_tags: NotRequired[list[str]]
+    """The keys of the tags to remove."""
+    tag_lists: NotRequired[dict[str, TagValues]]
+    """Like `tags`, for those with several values."""
+    tags: NotRequired[dict[str, str]]
+    """Tags to add, or to give a new value. A record has at most 64 values."""
+    time_zone: NotRequired[str]
+    """An IANA time zone such as `Europe/Berlin`. Empty removes it."""
+    user: str
+    """The user's alias."""
 
 
 class TerminalsSignIn(TypedDict):
@@ -1740,6 +1869,8 @@ class UpdateAppRequest(TypedDict):
     quiet_hours: NotRequired[str]
     """Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them."""
     quotas: NotRequired[Quotas]
+    sending: NotRequired[SendingRules]
+    """Needs level 9."""
     unknown_ids: NotRequired[Literal["UNKNOWN_IDS_UNSPECIFIED", "SKIP", "REFUSE"]]
     """
     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -1765,11 +1896,49 @@ class UpdateTerminalsResponse(TypedDict):
     """As in `PushResponse`."""
 
 
+class UserChanges(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    language: NotRequired[str]
+    """A BCP 47 language tag such as `pt-BR`. Empty removes it."""
+    quiet_hours: NotRequired[str]
+    """Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them."""
+    remove_tags: NotRequired[list[str]]
+    """The keys of the tags to remove."""
+    tag_lists: NotRequired[dict[str, TagValues]]
+    """Like `tags`, for those with several values."""
+    tags: NotRequired[dict[str, str]]
+    """Tags to add, or to give a new value. A record has at most 64 values."""
+    time_zone: NotRequired[str]
+    """An IANA time zone such as `Europe/Berlin`. Empty removes it."""
+
+
 class UserProperty(TypedDict):
     """An MQTT 5 User Property."""
 
     name: NotRequired[str]
     value: NotRequired[str]
+
+
+class UserRecord(TypedDict):
+    """What is stored on a user. Where a value is empty, each device has its own."""
+
+    devices: int
+    """The number of terminals that have the alias."""
+    language: str
+    """A language tag such as `pt-BR`."""
+    quiet_hours: str
+    """Local hours such as `22:00-07:00`, or `off`."""
+    tag_lists: dict[str, TagValues]
+    """The tags that have several values. They are not in `tags`."""
+    tags: dict[str, str]
+    """The tags that have one value."""
+    time_zone: str
+    """An IANA time zone, or an offset such as `+05:30`."""
+    user: str
+    """The user's alias."""
+    warnings: list[str]
+    """As in `PushResponse`."""
 
 
 class WakeAddress(TypedDict):
@@ -2077,6 +2246,8 @@ class App(TypedDict):
     quiet_hours: str
     """The quiet hours of terminals that have none of their own. Empty if there are none."""
     quotas: NotRequired[Quotas]
+    sending: NotRequired[SendingRules]
+    """Has every field."""
     stored_bytes: int
     """What counts against the quota `stored_bytes`."""
     terminals: int
@@ -2150,6 +2321,8 @@ class AppsCreate(TypedDict):
     """Ignored if the app already exists."""
     rules: NotRequired[list[str]]
     """The ACL rules with which the app begins, as in `TopicRules`. Ignored if the app already exists. Needs level 9."""
+    sending: NotRequired[SendingRules]
+    """If set, it is applied even if the app already exists. Needs level 9."""
     unknown_ids: NotRequired[Literal["UNKNOWN_IDS_UNSPECIFIED", "SKIP", "REFUSE"]]
     """
     If set, it is applied even if the app already exists.
@@ -2191,6 +2364,8 @@ class AppsUpdate(TypedDict):
     quiet_hours: NotRequired[str]
     """Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them."""
     quotas: NotRequired[Quotas]
+    sending: NotRequired[SendingRules]
+    """Needs level 9."""
     unknown_ids: NotRequired[Literal["UNKNOWN_IDS_UNSPECIFIED", "SKIP", "REFUSE"]]
     """
     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -2252,36 +2427,6 @@ class ClusterSettings(TypedDict):
     """
 
 
-class Device(TypedDict):
-    """A terminal as it is imported and exported."""
-
-    address: NotRequired[DeviceAddress]
-    """Absent keeps the terminal's address."""
-    alias: NotRequired[str]
-    """The terminal's user. Empty removes the alias; absent keeps it."""
-    id: NotRequired[str]
-    """The terminal's id."""
-    language: NotRequired[str]
-    """As in `NewTerminal`."""
-    opted_out: NotRequired[bool]
-    """The terminal is on the opt-out list. An import never removes an opt-out."""
-    opted_out_categories: NotRequired[list[str]]
-    """The categories that the terminal has opted out of."""
-    quiet_hours: NotRequired[str]
-    """As in `NewTerminal`."""
-    tags: NotRequired[dict[str, TagValues]]
-    """Replaces the tags with these keys, and keeps the others."""
-    time_zone: NotRequired[str]
-    """As in `NewTerminal`."""
-    unreachable: NotRequired[bool]
-    """
-    The device can get no notifications, and has only an id and opt-outs here. No terminal is registered for it, and an
-    existing one loses the native address of its last import.
-    """
-    user_tag_keys: NotRequired[list[str]]
-    """The keys of those `tags` that came with a sign-in, and leave with the user. An import applies them to a new terminal."""
-
-
 class ExplainResponse(TypedDict):
     """The state of one push for one terminal, and its cause."""
 
@@ -2317,6 +2462,8 @@ class ExplainResponse(TypedDict):
         "LEFT_AUDIENCE",
         "QUIET_HOURS",
         "OTHER_DEVICE",
+        "CAPPED",
+        "HELD_OUT",
     ]
     """
     NOT_IN_AUDIENCE: The terminal was not in the audience when the push was accepted.
@@ -2342,6 +2489,8 @@ class ExplainResponse(TypedDict):
     LEFT_AUDIENCE: Dropped: the late audience no longer selected the terminal.
     QUIET_HOURS: Pending: the terminal is in its quiet hours, and the push is not urgent.
     OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
+    CAPPED: Dropped: the user had reached a frequency cap of the push's category.
+    HELD_OUT: Dropped: the user is in the variant that gets nothing.
     """
     handed_over: bool
     """The terminal was handed over to the fallback webhook."""
@@ -2396,16 +2545,12 @@ class ExplainResponse(TypedDict):
     HANDED_OVER: Not a delivery state: the terminal was handed over to the fallback webhook.
     """
     terminal: str
+    variant: str
+    """The name of the terminal's variant, once the push has assigned one."""
     wake: NotRequired[WakeMark]
     """Set once waking the terminal has a result."""
     words: str
     """The explanation as text, for people."""
-
-
-class ExportDevicesResponse(TypedDict):
-    """Some exported terminals."""
-
-    devices: list[Device]
 
 
 class FallbackState(TypedDict):
@@ -2447,11 +2592,16 @@ class FindWakeAddressResponse(TypedDict):
 class FunnelResponse(TypedDict):
     """How many were addressed, were reached, and opened."""
 
+    purged_pushes: int
+    """
+    How many pushes of the campaign are no longer stored. Each of them adds its own counts, so a terminal counts once
+    for each. A funnel by user leaves them out, also from `pushes`.
+    """
     pushes: int
     """The number of pushes."""
     rows: list[FunnelRow]
     """
-    The counts by language or channel, largest audience first. A terminal can be in several rows of a campaign, and in
+    The counts by language, channel or variant, largest audience first. A terminal can be in several rows of a campaign, and in
     `fallback` as well as another channel.
     """
     total: NotRequired[FunnelRow]
@@ -2679,6 +2829,27 @@ class Release(TypedDict):
     """
 
 
+class SetUserRecordRequest(TypedDict):
+    """A change to a user's record. What it does not mention stays as it is."""
+
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    language: NotRequired[str]
+    """A BCP 47 language tag such as `pt-BR`. Empty removes it."""
+    quiet_hours: NotRequired[str]
+    """Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them."""
+    remove_tags: NotRequired[list[str]]
+    """The keys of the tags to remove."""
+    tag_lists: NotRequired[dict[str, TagValues]]
+    """Like `tags`, for those with several values."""
+    tags: NotRequired[dict[str, str]]
+    """Tags to add, or to give a new value. A record has at most 64 values."""
+    time_zone: NotRequired[str]
+    """An IANA time zone such as `Europe/Berlin`. Empty removes it."""
+    user: NotRequired[str]
+    """The user's alias."""
+
+
 class SignInOptions(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
@@ -2773,6 +2944,21 @@ class Text(TypedDict):
     """The payload as UTF-8 text, instead of `payload`."""
 
 
+class Variant(TypedDict):
+    """One variant of a push."""
+
+    holdout: NotRequired[bool]
+    """Its users get nothing, and are dropped as `held-out`. Not allowed with `text`."""
+    name: NotRequired[str]
+    """1 to 64 letters, digits, `-`, `_` or `.`."""
+    percent: NotRequired[int]
+    """Its part of the users. If all are 0, the parts are equal. Otherwise they add up to 100."""
+    text: NotRequired[Text]
+    """Its text, which is completed like a translation. If absent, the variant has the push's own text and translations."""
+    texts: NotRequired[dict[str, Text]]
+    """The translations of `text`, as in `PushRequest`."""
+
+
 class WakeOptions(TypedDict):
     """How a push wakes terminals."""
 
@@ -2796,15 +2982,6 @@ class WakeOptions(TypedDict):
     The title to show if the message cannot be decrypted or fetched. The services can read it. At most 128 bytes; empty
     means `New notification`.
     """
-
-
-class WakesImportDevices(TypedDict):
-    app: NotRequired[str]
-    """The app's name. Empty means the app `default`."""
-    devices: NotRequired[list[Device]]
-    """At most 1,000 devices, each id once. All are checked before any is imported."""
-    restore_deleted: NotRequired[bool]
-    """Also registers the devices that would count as `deleted`."""
 
 
 class WakesSetService(TypedDict):
@@ -2852,6 +3029,38 @@ class ConfigurationsCheck(TypedDict):
     logins: NotRequired[list[Login]]
     """In the order in which they run."""
     settings: NotRequired[ClusterSettings]
+
+
+class Device(TypedDict):
+    """A terminal as it is imported and exported."""
+
+    address: NotRequired[DeviceAddress]
+    """Absent keeps the terminal's address."""
+    alias: NotRequired[str]
+    """The terminal's user. Empty removes the alias; absent keeps it."""
+    id: NotRequired[str]
+    """The terminal's id."""
+    language: NotRequired[str]
+    """As in `NewTerminal`."""
+    opted_out: NotRequired[bool]
+    """The terminal is on the opt-out list. An import never removes an opt-out."""
+    opted_out_categories: NotRequired[list[str]]
+    """The categories that the terminal has opted out of."""
+    quiet_hours: NotRequired[str]
+    """As in `NewTerminal`."""
+    record: NotRequired[SetUserRecordRequest]
+    """A change to the record of `alias`, without `app` and `user`."""
+    tags: NotRequired[dict[str, TagValues]]
+    """Replaces the tags with these keys, and keeps the others."""
+    time_zone: NotRequired[str]
+    """As in `NewTerminal`."""
+    unreachable: NotRequired[bool]
+    """
+    The device can get no notifications, and has only an id and opt-outs here. No terminal is registered for it, and an
+    existing one loses the native address of its last import.
+    """
+    user_tag_keys: NotRequired[list[str]]
+    """The keys of those `tags` that came with a sign-in, and leave with the user. An import applies them to a new terminal."""
 
 
 class Event(TypedDict):
@@ -2911,6 +3120,12 @@ class EventsResponse(TypedDict):
     """More events are already available."""
 
 
+class ExportDevicesResponse(TypedDict):
+    """Some exported terminals."""
+
+    devices: list[Device]
+
+
 class ImportedMessage(TypedDict):
     """A retained message to import. It is skipped if its topic already has a retained message."""
 
@@ -2945,9 +3160,13 @@ class PushContent(TypedDict):
     payload: bytes
     properties: NotRequired[Properties]
     qos: int
+    template: bool
+    """The texts are templates."""
     texts: dict[str, Text]
     """The translations by language. Each has only `payload`, as terminals receive it."""
     topic: str
+    variants: list[Variant]
+    """The variants. Their texts have only `payload`."""
 
 
 class PushFields(TypedDict):
@@ -3017,6 +3236,11 @@ class PushFields(TypedDict):
     """
     Skips unregistered terminals in a list of several ids, regardless of the app's `unknown_ids`. Not allowed with
     `refuse_unknown`.
+    """
+    template: NotRequired[bool]
+    """
+    Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+    Needs level 9.
     """
     text: NotRequired[str]
     """The payload as UTF-8 text, instead of `payload`."""
@@ -3147,6 +3371,33 @@ class StatusResponse(TypedDict):
     """If the request gave the id of a later wave, the id of the push that the wave belongs to."""
 
 
+class UserExport(TypedDict):
+    """One page of an export. Only the first has the record, the devices and the opt-outs."""
+
+    devices: list[Terminal]
+    """The terminals that have the alias, at most 1,000."""
+    events: list[Event]
+    """The stored events of `devices`, oldest first."""
+    next: str
+    """Empty on the last page. Other pages may have no items."""
+    opted_out: bool
+    """The alias is on the opt-out list."""
+    opted_out_categories: list[str]
+    """The categories on whose lists the alias is."""
+    pushes: list[ExportedPush]
+    """The stored pushes that named the user or were for one of the user's devices, newest first."""
+    record: NotRequired[UserRecord]
+
+
+class WakesImportDevices(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    devices: NotRequired[list[Device]]
+    """At most 1,000 devices, each id once. All are checked before any is imported."""
+    restore_deleted: NotRequired[bool]
+    """Also registers the devices that would count as `deleted`."""
+
+
 class AppsImport(TypedDict):
     app: str
     """The app's name. Empty means the app `default`."""
@@ -3166,6 +3417,8 @@ class AppsImport(TypedDict):
 class CampaignStatus(TypedDict):
     """The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it."""
 
+    purged_pushes: int
+    """How many of the pushes are no longer stored. Only the label `campaign` keeps their counts."""
     pushes: int
     """The number of pushes."""
     status: NotRequired[StatusResponse]
@@ -3212,7 +3465,7 @@ class ListedPush(TypedDict):
         "HANDED_OVER",
     ]
     """
-    The state of the request's `terminal`, if the request names one.
+    The state of the request's `terminal`, or of the device of its `user` that got furthest.
     PENDING: The terminal has still to receive the push.
     DELIVERED: The terminal acknowledged the push.
     SENT: The terminal may have the push, and no acknowledgement is expected.
@@ -3245,7 +3498,7 @@ class ListedCampaign(TypedDict):
     label: str
     """The label, as `KEY=VALUE`."""
     newest: NotRequired[ListedPush]
-    """The campaign's newest push."""
+    """The campaign's newest push, unless only its totals are left."""
     totals: NotRequired[CampaignStatus]
 
 
@@ -3292,6 +3545,7 @@ Audience = TypedDict(
         "time_zone": NotRequired[str],
         "topic": NotRequired[Subscribers],
         "unwakeable": NotRequired[MarkedOf],
+        "user": NotRequired[AliasList],
         "users": NotRequired["Audience"],
         "woken": NotRequired[MarkedOf],
     },
@@ -3401,6 +3655,11 @@ class PushRequest(TypedDict):
     Skips unregistered terminals in a list of several ids, regardless of the app's `unknown_ids`. Not allowed with
     `refuse_unknown`.
     """
+    template: NotRequired[bool]
+    """
+    Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+    Needs level 9.
+    """
     text: NotRequired[str]
     """The payload as UTF-8 text, instead of `payload`."""
     texts: NotRequired[dict[str, Text]]
@@ -3413,6 +3672,11 @@ class PushRequest(TypedDict):
     """The topic that terminals see, without wildcards. With `notification`, empty means `notifications`."""
     ttl_ms: NotRequired[int]
     """The time to live. 0 means the default."""
+    variants: NotRequired[list[Variant]]
+    """
+    Splits the users among 2 to 10 variants. All devices of a user get the same one. Not allowed in a push to
+    subscribers. Needs level 9.
+    """
     wait_for_device: NotRequired[bool]
     """
     If the user has no terminal, the push waits for their next one until it expires. The audience must be one alias.
@@ -3527,6 +3791,11 @@ class PushesPush(TypedDict):
     Skips unregistered terminals in a list of several ids, regardless of the app's `unknown_ids`. Not allowed with
     `refuse_unknown`.
     """
+    template: NotRequired[bool]
+    """
+    Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+    Needs level 9.
+    """
     text: NotRequired[str]
     """The payload as UTF-8 text, instead of `payload`."""
     texts: NotRequired[dict[str, Text]]
@@ -3539,6 +3808,11 @@ class PushesPush(TypedDict):
     """The topic that terminals see, without wildcards. With `notification`, empty means `notifications`."""
     ttl_ms: NotRequired[int]
     """The time to live. 0 means the default."""
+    variants: NotRequired[list[Variant]]
+    """
+    Splits the users among 2 to 10 variants. All devices of a user get the same one. Not allowed in a push to
+    subscribers. Needs level 9.
+    """
     wait_for_device: NotRequired[bool]
     """
     If the user has no terminal, the push waits for their next one until it expires. The audience must be one alias.

@@ -22,6 +22,7 @@ export interface Methods {
   Archive_Content: { request: Types['ArchiveContent']; response: Types['PushContent'] };
   Archive_Funnel: { request: Types['ArchiveFunnel']; response: Types['FunnelResponse'] };
   Archive_ListPage: { request: Types['ArchiveListPage']; response: Types['PushesPage'] };
+  Archive_Overview: { request: Types['ArchiveOverview']; response: Types['OverviewResponse'] };
   Archive_Tags: { request: Types['ArchiveTags']; response: Types['TagsResponse'] };
   Archive_Timeline: { request: Types['ArchiveTimeline']; response: Types['TimelineResponse'] };
   Audiences_List: { request: Types['AudiencesList']; response: Types['ListAudiencesResponse'] };
@@ -59,7 +60,10 @@ export interface Methods {
   Pushes_Resume: { request: Types['PushesResume']; response: Types['StatusResponse'] };
   Pushes_Status: { request: Types['PushesStatus']; response: Types['StatusResponse'] };
   Terminals_Delete: { request: Types['TerminalsDelete']; response: Types['DeleteTerminalsResponse'] };
+  Terminals_EraseUser: { request: Types['TerminalsEraseUser']; response: Types['EraseUserResponse'] };
+  Terminals_ExportUser: { request: Types['TerminalsExportUser']; response: Types['UserExport'] };
   Terminals_Get: { request: Types['TerminalsGet']; response: Types['Terminal'] };
+  Terminals_GetUser: { request: Types['TerminalsGetUser']; response: Types['UserRecord'] };
   Terminals_IssueCredentialsPage: {
     request: Types['TerminalsIssueCredentialsPage'];
     response: Types['IssueCredentialsResponse'];
@@ -75,6 +79,7 @@ export interface Methods {
   Terminals_RenewCredential: { request: Types['TerminalsRenewCredential']; response: Types['Credential'] };
   Terminals_Revoke: { request: Types['TerminalsRevoke']; response: Types['RevokeResponse'] };
   Terminals_SetOwner: { request: Types['TerminalsSetOwner']; response: Types['SetOwnerResponse'] };
+  Terminals_SetUser: { request: Types['TerminalsSetUser']; response: Types['UserRecord'] };
   Terminals_SignIn: { request: Types['TerminalsSignIn']; response: Types['SignInResponse'] };
   Terminals_SignOut: { request: Types['TerminalsSignOut']; response: Types['SignOutResponse'] };
   Terminals_Subscriptions: { request: Types['TerminalsSubscriptions']; response: Types['SubscriptionsResponse'] };
@@ -195,6 +200,14 @@ export const ROUTES = {
     app: true,
     retry: 'safe',
     response: 'PushesPage',
+  },
+  Archive_Overview: {
+    verb: 'GET',
+    path: '/v1/overview',
+    body: false,
+    app: true,
+    retry: 'safe',
+    response: 'OverviewResponse',
   },
   Archive_Tags: { verb: 'GET', path: '/v1/tags', body: false, app: true, retry: 'safe', response: 'TagsResponse' },
   Archive_Timeline: {
@@ -485,6 +498,22 @@ export const ROUTES = {
     retry: 'unsafe',
     response: 'DeleteTerminalsResponse',
   },
+  Terminals_EraseUser: {
+    verb: 'POST',
+    path: '/v1/aliases/{user}:erase',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'EraseUserResponse',
+  },
+  Terminals_ExportUser: {
+    verb: 'POST',
+    path: '/v1/aliases/{user}:export',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'UserExport',
+  },
   Terminals_Get: {
     verb: 'GET',
     path: '/v1/terminals/{id}',
@@ -492,6 +521,14 @@ export const ROUTES = {
     app: true,
     retry: 'safe',
     response: 'Terminal',
+  },
+  Terminals_GetUser: {
+    verb: 'GET',
+    path: '/v1/aliases/{user}',
+    body: false,
+    app: true,
+    retry: 'safe',
+    response: 'UserRecord',
   },
   Terminals_IssueCredentialsPage: {
     verb: 'POST',
@@ -588,6 +625,14 @@ export const ROUTES = {
     app: true,
     retry: 'idempotent',
     response: 'SetOwnerResponse',
+  },
+  Terminals_SetUser: {
+    verb: 'POST',
+    path: '/v1/aliases/{user}:set',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'UserRecord',
   },
   Terminals_SignIn: {
     verb: 'POST',
@@ -730,7 +775,7 @@ export const ROUTES = {
 export const MESSAGES: Record<string, Record<string, string>> = {
   AliasesPage: { aliases: 'ListedAlias' },
   ApnsAccount: {},
-  App: { connections: 'int64', quotas: 'Quotas', storedBytes: 'int64', terminals: 'int64' },
+  App: { connections: 'int64', quotas: 'Quotas', sending: 'SendingRules', storedBytes: 'int64', terminals: 'int64' },
   AppConfiguration: {
     apns: 'ApnsAccount',
     events: 'EventChoice',
@@ -746,7 +791,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   },
   BreakdownResponse: { audience: 'int64', lacking: 'int64', tags: 'TagStates' },
   Bridge: {},
-  CampaignStatus: { pushes: 'int64', status: 'StatusResponse', unsettled: 'int64' },
+  CampaignStatus: { purgedPushes: 'int64', pushes: 'int64', status: 'StatusResponse', unsettled: 'int64' },
   CampaignsPage: { campaigns: 'ListedCampaign', next: 'int64' },
   CertificateLogin: {},
   CheckedConfiguration: { configuration: 'Configuration', faults: 'ConfigurationFault' },
@@ -763,12 +808,14 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   ConfigurationFault: {},
   ConfirmWakesResponse: { known: 'int64' },
   Credential: { expires: 'int64' },
+  DayCounts: { atMs: 'int64', opened: 'int64', pushes: 'int64', sent: 'int64' },
   DeleteAppResponse: {},
   DeleteTerminalsResponse: { deleted: 'int64' },
-  Device: { address: 'DeviceAddress', tags: 'map:TagValues' },
+  Device: { address: 'DeviceAddress', record: 'SetUserRecordRequest', tags: 'map:TagValues' },
   DeviceAddress: {},
   DiscardFallbackResponse: { items: 'int64' },
-  DryRunResponse: { audience: 'int64', optedOut: 'int64' },
+  DryRunResponse: { audience: 'int64', capped: 'int64', optedOut: 'int64' },
+  EraseUserResponse: { deletedDevices: 'int64' },
   Event: { atMs: 'int64', edge: 'int64', id: 'int64', payload: 'bytes', properties: 'Properties' },
   EventChoice: {},
   EventsResponse: { events: 'Event', lost: 'Gap' },
@@ -785,6 +832,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     wake: 'WakeMark',
   },
   ExportDevicesResponse: { devices: 'Device' },
+  ExportedPush: { acceptedAtMs: 'int64', labels: 'map:', payload: 'bytes', push: 'int64' },
   FallbackBudget: { items: 'int64', periodMs: 'int64' },
   FallbackOptions: { afterMs: 'int64' },
   FallbackState: {
@@ -801,7 +849,13 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   FallbackStatus: { handedOver: 'int64' },
   FcmAccount: {},
   FindWakeAddressResponse: { wakeAddress: 'WakeAddress' },
-  FunnelResponse: { pushes: 'int64', rows: 'FunnelRow', total: 'FunnelRow', unknownAudiences: 'int64' },
+  FunnelResponse: {
+    purgedPushes: 'int64',
+    pushes: 'int64',
+    rows: 'FunnelRow',
+    total: 'FunnelRow',
+    unknownAudiences: 'int64',
+  },
   FunnelRow: {
     audience: 'int64',
     cancelled: 'int64',
@@ -856,10 +910,17 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   Notification: { actions: 'NotificationAction', data: 'map:' },
   NotificationAction: {},
   OptOutResponse: { changed: 'int64' },
+  OverviewResponse: {
+    days: 'DayCounts',
+    devices: 'int64',
+    reachable: 'int64',
+    reachableByChannel: 'map:int64',
+    users: 'int64',
+  },
   PasswdLogin: {},
   Properties: { correlationData: 'bytes', userProperties: 'UserProperty' },
   PushBatchResponse: { results: 'PushResult' },
-  PushContent: { payload: 'bytes', properties: 'Properties', texts: 'map:Text' },
+  PushContent: { payload: 'bytes', properties: 'Properties', texts: 'map:Text', variants: 'Variant' },
   PushResponse: { audience: 'int64', push: 'int64' },
   PushResult: { index: 'int64', metadata: 'map:', response: 'PushResponse' },
   PushesPage: { lookedUntilMs: 'int64', next: 'int64', pushes: 'ListedPush' },
@@ -878,7 +939,9 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   RevokeResponse: { issuedUntil: 'int64' },
   SavedAudience: {},
   SendOptions: { fallback: 'FallbackOptions', ttlMs: 'int64', wake: 'WakeOptions' },
+  SendingRules: { totalsRetentionMs: 'int64' },
   SetOwnerResponse: {},
+  SetUserRecordRequest: { tagLists: 'map:TagValues', tags: 'map:' },
   SetWakeAddressResponse: {},
   SetWebhookRequest: {},
   SetWebhookResponse: { oldSecretUntilMs: 'int64' },
@@ -939,9 +1002,12 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   TimelineResponse: { points: 'TimelinePoint' },
   UnregisteredClient: { edge: 'int64' },
   UnregisteredPage: { clients: 'UnregisteredClient' },
-  UpdateAppRequest: { quotas: 'Quotas' },
+  UpdateAppRequest: { quotas: 'Quotas', sending: 'SendingRules' },
   UpdateTerminalsResponse: { changed: 'int64', left: 'int64' },
+  UserExport: { devices: 'Terminal', events: 'Event', pushes: 'ExportedPush', record: 'UserRecord' },
   UserProperty: {},
+  UserRecord: { tagLists: 'map:TagValues', tags: 'map:' },
+  Variant: { text: 'Text', texts: 'map:Text' },
   WakeAddress: { setAtMs: 'int64' },
   WakeMark: {},
   WakeOptions: { graceMs: 'int64', overrides: 'WakeOverrides' },

@@ -70,6 +70,8 @@ export interface components {
       /** @description The quiet hours of terminals that have none of their own. Empty if there are none. */
       quietHours: string;
       quotas?: components['schemas']['Quotas'];
+      /** @description Has every field. */
+      sending?: components['schemas']['SendingRules'];
       /** @description What counts against the quota `stored_bytes`. */
       storedBytes: number;
       /** @description The number of registered terminals. */
@@ -145,6 +147,8 @@ export interface components {
       quotas?: components['schemas']['Quotas'];
       /** @description The ACL rules with which the app begins, as in `TopicRules`. Ignored if the app already exists. Needs level 9. */
       rules?: string[];
+      /** @description If set, it is applied even if the app already exists. Needs level 9. */
+      sending?: components['schemas']['SendingRules'];
       /**
        * @description If set, it is applied even if the app already exists.
        *     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -256,6 +260,8 @@ export interface components {
       /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
       quietHours?: string;
       quotas?: components['schemas']['Quotas'];
+      /** @description Needs level 9. */
+      sending?: components['schemas']['SendingRules'];
       /**
        * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
        *     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
@@ -315,7 +321,10 @@ export interface components {
     ArchiveFunnel: {
       /** @description The app's name. Empty means the app `default`. */
       app?: string;
-      /** @description `terminal` (the default) or `user` selects what is counted. `language` and `channel` count terminals, and add `rows`. */
+      /**
+       * @description `terminal` (the default) or `user` selects what is counted. `language`, `channel` and `variant` count terminals, and
+       *     add `rows`.
+       */
       by?: string;
       /** @description The campaign's label, as `KEY=VALUE`. */
       label?: string;
@@ -358,6 +367,14 @@ export interface components {
       topic?: string;
       /** @description Only pushes accepted before this time. 0 means no bound. */
       untilMs?: number;
+      /** @description Only pushes that named this user, or were for a device while the user had it. Not allowed with `terminal`. */
+      user?: string;
+    };
+    ArchiveOverview: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description How many days to return, ending today: at most 400, and 0 means 30. */
+      days?: number;
     };
     ArchiveTags: {
       /** @description Continues a list. Pass `next` of the previous page. */
@@ -514,6 +531,11 @@ export interface components {
        */
       unwakeable?: components['schemas']['MarkedOf'];
       /**
+       * @description Like `aliases`, but a push with `release` selects the devices of these users when it is due.
+       *     One of the fields of `of`.
+       */
+      user?: components['schemas']['AliasList'];
+      /**
        * @description All devices of the users of these terminals. A user is an alias, or a terminal without one.
        *     One of the fields of `of`.
        */
@@ -610,6 +632,8 @@ export interface components {
     };
     /** @description The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it. */
     CampaignStatus: {
+      /** @description How many of the pushes are no longer stored. Only the label `campaign` keeps their counts. */
+      purgedPushes: number;
       /** @description The number of pushes. */
       pushes: number;
       /**
@@ -723,6 +747,17 @@ export interface components {
       /** @description The MQTT user name, which is the app's name. */
       username: string;
     };
+    /** @description What happened on one day in UTC. */
+    DayCounts: {
+      /** @description The start of the day. */
+      atMs: number;
+      /** @description How often a terminal opened a push. */
+      opened: number;
+      /** @description The pushes that were accepted. */
+      pushes: number;
+      /** @description How often a push became delivered or sent for a terminal. */
+      sent: number;
+    };
     /** @description The response of `Apps/Delete`. It has no fields. */
     DeleteAppResponse: Record<string, never>;
     /** @description The number of deleted terminals. */
@@ -750,6 +785,8 @@ export interface components {
       optedOutCategories?: string[];
       /** @description As in `NewTerminal`. */
       quietHours?: string;
+      /** @description A change to the record of `alias`, without `app` and `user`. */
+      record?: components['schemas']['SetUserRecordRequest'];
       /** @description Replaces the tags with these keys, and keeps the others. */
       tags?: {
         [key: string]: components['schemas']['TagValues'];
@@ -792,6 +829,10 @@ export interface components {
     DryRunResponse: {
       /** @description The number of terminals. */
       audience: number;
+      /** @description How many of the others belong to users who have reached a frequency cap of the category. */
+      capped: number;
+      /** @description The caps of the category, as in `SendingRules`. */
+      caps: string;
       /** @description How many terminals of the audience have opted out, so that the push would be dropped for them. */
       optedOut: number;
       /** @description Some of their ids, spread evenly over the audience. */
@@ -800,6 +841,12 @@ export interface components {
       unknown: string[];
       /** @description As in `PushResponse`. */
       warnings: string[];
+    };
+    EraseUserResponse: {
+      /** @description The number of terminals that were deleted. */
+      deletedDevices: number;
+      /** @description The alias is still on an opt-out list, so that the user's choice holds if the name returns. */
+      hasOptOuts: boolean;
     };
     /** @description A terminal's connect, disconnect or PUBLISH, or the removal of its dead wake address. */
     Event: {
@@ -949,6 +996,8 @@ export interface components {
        *     LEFT_AUDIENCE: Dropped: the late audience no longer selected the terminal.
        *     QUIET_HOURS: Pending: the terminal is in its quiet hours, and the push is not urgent.
        *     OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
+       *     CAPPED: Dropped: the user had reached a frequency cap of the push's category.
+       *     HELD_OUT: Dropped: the user is in the variant that gets nothing.
        * @enum {string}
        */
       explanation:
@@ -975,7 +1024,9 @@ export interface components {
         | 'OPTED_OUT'
         | 'LEFT_AUDIENCE'
         | 'QUIET_HOURS'
-        | 'OTHER_DEVICE';
+        | 'OTHER_DEVICE'
+        | 'CAPPED'
+        | 'HELD_OUT';
       /** @description The terminal was handed over to the fallback webhook. */
       handedOver: boolean;
       /** @description For a push with texts: the language of the text that the terminal got or would get now, or `default`. */
@@ -1029,6 +1080,8 @@ export interface components {
         | 'UNWAKEABLE'
         | 'HANDED_OVER';
       terminal: string;
+      /** @description The name of the terminal's variant, once the push has assigned one. */
+      variant: string;
       /** @description Set once waking the terminal has a result. */
       wake?: components['schemas']['WakeMark'];
       /** @description The explanation as text, for people. */
@@ -1037,6 +1090,24 @@ export interface components {
     /** @description Some exported terminals. */
     ExportDevicesResponse: {
       devices: components['schemas']['Device'][];
+    };
+    /** @description A push as one user got it. */
+    ExportedPush: {
+      acceptedAtMs: number;
+      category: string;
+      labels: {
+        [key: string]: string;
+      };
+      /** @description That device reported the push as opened. */
+      opened: boolean;
+      /**
+       * @description The text of that device, or else the default text. A template is not filled.
+       */
+      payload: Uint8Array;
+      push: number;
+      /** @description The state of the user's device that got furthest, such as `delivered`. Empty if the push was for none. */
+      state: string;
+      topic: string;
     };
     Expression: {
       expression: string;
@@ -1184,10 +1255,15 @@ export interface components {
     };
     /** @description How many were addressed, were reached, and opened. */
     FunnelResponse: {
+      /**
+       * @description How many pushes of the campaign are no longer stored. Each of them adds its own counts, so a terminal counts once
+       *     for each. A funnel by user leaves them out, also from `pushes`.
+       */
+      purgedPushes: number;
       /** @description The number of pushes. */
       pushes: number;
       /**
-       * @description The counts by language or channel, largest audience first. A terminal can be in several rows of a campaign, and in
+       * @description The counts by language, channel or variant, largest audience first. A terminal can be in several rows of a campaign, and in
        *     `fallback` as well as another channel.
        */
       rows: components['schemas']['FunnelRow'][];
@@ -1454,7 +1530,7 @@ export interface components {
     ListedCampaign: {
       /** @description The label, as `KEY=VALUE`. */
       label: string;
-      /** @description The campaign's newest push. */
+      /** @description The campaign's newest push, unless only its totals are left. */
       newest?: components['schemas']['ListedPush'];
       totals?: components['schemas']['CampaignStatus'];
     };
@@ -1466,7 +1542,7 @@ export interface components {
        */
       preview: string;
       /**
-       * @description The state of the request's `terminal`, if the request names one.
+       * @description The state of the request's `terminal`, or of the device of its `user` that got furthest.
        *     PENDING: The terminal has still to receive the push.
        *     DELIVERED: The terminal acknowledged the push.
        *     SENT: The terminal may have the push, and no acknowledgement is expected.
@@ -1722,6 +1798,20 @@ export interface components {
     Or: {
       members?: components['schemas']['Audience'][];
     };
+    OverviewResponse: {
+      /** @description Every day, oldest first. */
+      days: components['schemas']['DayCounts'][];
+      /** @description The registered terminals. */
+      devices: number;
+      /** @description The terminals that are connected or have a wake address. */
+      reachable: number;
+      /** @description Those terminals by channel: `mqtt`, `webpush`, `fcm`, `apns` and `webhook`. One can be in `mqtt` and another. */
+      reachableByChannel: {
+        [key: string]: number;
+      };
+      /** @description The aliases that have a terminal. */
+      users: number;
+    };
     /** @description Checks the password against the app's password users. */
     PasswdLogin: {
       /** @description Looks users up by client id instead of user name. */
@@ -1759,11 +1849,15 @@ export interface components {
       payload: Uint8Array;
       properties?: components['schemas']['Properties'];
       qos: number;
+      /** @description The texts are templates. */
+      template: boolean;
       /** @description The translations by language. Each has only `payload`, as terminals receive it. */
       texts: {
         [key: string]: components['schemas']['Text'];
       };
       topic: string;
+      /** @description The variants. Their texts have only `payload`. */
+      variants: components['schemas']['Variant'][];
     };
     PushFields: {
       /** @description The app's name. Empty means the app `default`. */
@@ -1838,6 +1932,11 @@ export interface components {
        *     `refuse_unknown`.
        */
       skipUnknown?: boolean;
+      /**
+       * @description Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+       *     Needs level 9.
+       */
+      template?: boolean;
       /** @description The payload as UTF-8 text, instead of `payload`. */
       text?: string;
       /** @description The topic that terminals see, without wildcards. With `notification`, empty means `notifications`. */
@@ -1948,6 +2047,11 @@ export interface components {
        *     `refuse_unknown`.
        */
       skipUnknown?: boolean;
+      /**
+       * @description Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+       *     Needs level 9.
+       */
+      template?: boolean;
       /** @description The payload as UTF-8 text, instead of `payload`. */
       text?: string;
       /**
@@ -1962,6 +2066,11 @@ export interface components {
       topic?: string;
       /** @description The time to live. 0 means the default. */
       ttlMs?: number;
+      /**
+       * @description Splits the users among 2 to 10 variants. All devices of a user get the same one. Not allowed in a push to
+       *     subscribers. Needs level 9.
+       */
+      variants?: components['schemas']['Variant'][];
       /**
        * @description If the user has no terminal, the push waits for their next one until it expires. The audience must be one alias.
        *     Needs QoS 1 or 2. With `release`, it implies `late_audience`.
@@ -2183,6 +2292,11 @@ export interface components {
        *     `refuse_unknown`.
        */
       skipUnknown?: boolean;
+      /**
+       * @description Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+       *     Needs level 9.
+       */
+      template?: boolean;
       /** @description The payload as UTF-8 text, instead of `payload`. */
       text?: string;
       /**
@@ -2197,6 +2311,11 @@ export interface components {
       topic?: string;
       /** @description The time to live. 0 means the default. */
       ttlMs?: number;
+      /**
+       * @description Splits the users among 2 to 10 variants. All devices of a user get the same one. Not allowed in a push to
+       *     subscribers. Needs level 9.
+       */
+      variants?: components['schemas']['Variant'][];
       /**
        * @description If the user has no terminal, the push waits for their next one until it expires. The audience must be one alias.
        *     Needs QoS 1 or 2. With `release`, it implies `late_audience`.
@@ -2448,8 +2567,52 @@ export interface components {
       waitForDevice: boolean;
       wake?: components['schemas']['WakeOptions'];
     };
+    /** @description An app's rules for what its back-ends send to users. In a request, an absent field keeps its value. */
+    SendingRules: {
+      /**
+       * @description Frequency caps, separated by commas. With `marketing=2/1d`, at most 2 pushes of that category are released to a user
+       *     within any 24 hours; the others are dropped as `capped`. The units are `s`, `m`, `h` and `d`.
+       */
+      caps?: string;
+      /** @description The categories that pushes and opt-outs may have, separated by commas. Empty allows any. */
+      categories?: string;
+      /**
+       * @description FALLBACK_PER_UNSPECIFIED: Keeps the setting.
+       *     FALLBACK_PER_TERMINAL: Each terminal that a push has not reached. This is the default.
+       *     FALLBACK_PER_USER: Each user whom a push has reached on no device.
+       * @enum {string}
+       */
+      fallbackPer?: 'FALLBACK_PER_UNSPECIFIED' | 'FALLBACK_PER_TERMINAL' | 'FALLBACK_PER_USER';
+      /** @description Refuses a push without a category, unless it is for the subscribers of a topic. */
+      requireCategory?: boolean;
+      /** @description How long the totals of a campaign are kept after its last push is removed. The default is 396 days. */
+      totalsRetentionMs?: number;
+    };
     /** @description The response of `Terminals/SetOwner`. It has no fields. */
     SetOwnerResponse: Record<string, never>;
+    /** @description A change to a user's record. What it does not mention stays as it is. */
+    SetUserRecordRequest: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description A BCP 47 language tag such as `pt-BR`. Empty removes it. */
+      language?: string;
+      /** @description Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them. */
+      quietHours?: string;
+      /** @description The keys of the tags to remove. */
+      removeTags?: string[];
+      /** @description Like `tags`, for those with several values. */
+      tagLists?: {
+        [key: string]: components['schemas']['TagValues'];
+      };
+      /** @description Tags to add, or to give a new value. A record has at most 64 values. */
+      tags?: {
+        [key: string]: string;
+      };
+      /** @description An IANA time zone such as `Europe/Berlin`. Empty removes it. */
+      timeZone?: string;
+      /** @description The user's alias. */
+      user?: string;
+    };
     /** @description The result of setting an address. */
     SetWakeAddressResponse: {
       /** @description Authorises the terminal's inbox. It is returned only once; pass it to the terminal. */
@@ -2792,6 +2955,20 @@ export interface components {
       /** @description The call is refused if one of these terminals is not registered. */
       ids?: string[];
     };
+    TerminalsEraseUser: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description The user's alias. */
+      user: string;
+    };
+    TerminalsExportUser: {
+      /** @description `next` of the previous page, or empty for the first page. */
+      after?: string;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description The user's alias. */
+      user: string;
+    };
     TerminalsGet: {
       /** @description Only for `Subscriptions`: `next` of the previous response. */
       after?: string;
@@ -2799,6 +2976,12 @@ export interface components {
       app?: string;
       /** @description The terminal's id. */
       id: string;
+    };
+    TerminalsGetUser: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description The user's alias. */
+      user: string;
     };
     TerminalsIssueCredentialsPage: {
       /** @description The app's name. Empty means the app `default`. */
@@ -2908,6 +3091,28 @@ export interface components {
       shared?: boolean;
       /** @description Only this user may log in as the terminal, at any login step. */
       user?: string;
+    };
+    TerminalsSetUser: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description A BCP 47 language tag such as `pt-BR`. Empty removes it. */
+      language?: string;
+      /** @description Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them. */
+      quietHours?: string;
+      /** @description The keys of the tags to remove. */
+      removeTags?: string[];
+      /** @description Like `tags`, for those with several values. */
+      tagLists?: {
+        [key: string]: components['schemas']['TagValues'];
+      };
+      /** @description Tags to add, or to give a new value. A record has at most 64 values. */
+      tags?: {
+        [key: string]: string;
+      };
+      /** @description An IANA time zone such as `Europe/Berlin`. Empty removes it. */
+      timeZone?: string;
+      /** @description The user's alias. */
+      user: string;
     };
     TerminalsSignIn: {
       /** @description The app's name. Empty means the app `default`. */
@@ -3101,6 +3306,8 @@ export interface components {
       /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
       quietHours?: string;
       quotas?: components['schemas']['Quotas'];
+      /** @description Needs level 9. */
+      sending?: components['schemas']['SendingRules'];
       /**
        * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
        *     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
@@ -3125,10 +3332,84 @@ export interface components {
       /** @description As in `PushResponse`. */
       warnings: string[];
     };
+    UserChanges: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description A BCP 47 language tag such as `pt-BR`. Empty removes it. */
+      language?: string;
+      /** @description Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them. */
+      quietHours?: string;
+      /** @description The keys of the tags to remove. */
+      removeTags?: string[];
+      /** @description Like `tags`, for those with several values. */
+      tagLists?: {
+        [key: string]: components['schemas']['TagValues'];
+      };
+      /** @description Tags to add, or to give a new value. A record has at most 64 values. */
+      tags?: {
+        [key: string]: string;
+      };
+      /** @description An IANA time zone such as `Europe/Berlin`. Empty removes it. */
+      timeZone?: string;
+    };
+    /** @description One page of an export. Only the first has the record, the devices and the opt-outs. */
+    UserExport: {
+      /** @description The terminals that have the alias, at most 1,000. */
+      devices: components['schemas']['Terminal'][];
+      /** @description The stored events of `devices`, oldest first. */
+      events: components['schemas']['Event'][];
+      /** @description Empty on the last page. Other pages may have no items. */
+      next: string;
+      /** @description The alias is on the opt-out list. */
+      optedOut: boolean;
+      /** @description The categories on whose lists the alias is. */
+      optedOutCategories: string[];
+      /** @description The stored pushes that named the user or were for one of the user's devices, newest first. */
+      pushes: components['schemas']['ExportedPush'][];
+      record?: components['schemas']['UserRecord'];
+    };
     /** @description An MQTT 5 User Property. */
     UserProperty: {
       name?: string;
       value?: string;
+    };
+    /** @description What is stored on a user. Where a value is empty, each device has its own. */
+    UserRecord: {
+      /** @description The number of terminals that have the alias. */
+      devices: number;
+      /** @description A language tag such as `pt-BR`. */
+      language: string;
+      /** @description Local hours such as `22:00-07:00`, or `off`. */
+      quietHours: string;
+      /** @description The tags that have several values. They are not in `tags`. */
+      tagLists: {
+        [key: string]: components['schemas']['TagValues'];
+      };
+      /** @description The tags that have one value. */
+      tags: {
+        [key: string]: string;
+      };
+      /** @description An IANA time zone, or an offset such as `+05:30`. */
+      timeZone: string;
+      /** @description The user's alias. */
+      user: string;
+      /** @description As in `PushResponse`. */
+      warnings: string[];
+    };
+    /** @description One variant of a push. */
+    Variant: {
+      /** @description Its users get nothing, and are dropped as `held-out`. Not allowed with `text`. */
+      holdout?: boolean;
+      /** @description 1 to 64 letters, digits, `-`, `_` or `.`. */
+      name?: string;
+      /** @description Its part of the users. If all are 0, the parts are equal. Otherwise they add up to 100. */
+      percent?: number;
+      /** @description Its text, which is completed like a translation. If absent, the variant has the push's own text and translations. */
+      text?: components['schemas']['Text'];
+      /** @description The translations of `text`, as in `PushRequest`. */
+      texts?: {
+        [key: string]: components['schemas']['Text'];
+      };
     };
     /** @description A terminal's wake address, without its URL or token. */
     WakeAddress: {
