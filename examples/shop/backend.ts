@@ -5,10 +5,14 @@ import { Carillon, days, to, verifyWebhook } from 'carillon-backend';
 
 const carillon = new Carillon();
 
-export const signIn = (device: string, user: string, plan: string) => carillon.signIn(device, user, { tags: { plan } });
+export const saveAccount = (user: string, tags: { plan: string; name?: string }) => carillon.setUser(user, { tags });
+export const closeAccount = (user: string) => carillon.eraseUser(user);
+export const signIn = (device: string, user: string) => carillon.signIn(device, user);
 export const renew = (device: string, user: string) => carillon.renew(device, user);
 export const signOut = (device: string, user: string) => carillon.signOut(device, user);
 export const leaveMarketing = (user: string) => carillon.optOut(user, 'marketing');
+export const offer = (user: string) =>
+  carillon.push(to.user(user), { title: '10% off for {{name|you}}', template: true, category: 'marketing', wake: {} });
 
 export function orderShipped(user: string, order: number) {
   const notice = { title: `Order ${order} has shipped`, key: `order-${order}`, category: 'orders', ttlMs: days(7) };

@@ -15,6 +15,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Carillon, hours, minutes, to, WebhookVerificationError } from 'carillon-backend';
 import { fileStore } from 'carillon-client/node';
 import { Device } from './device.js';
+import { setUp } from './setup.js';
 
 // These zones are 25 hours apart, so on one day 9:00 has always passed in the east and is still ahead in the west.
 const EAST = 'Pacific/Kiritimati';
@@ -23,10 +24,8 @@ const day = new Date(Date.now() + hours(14 - 9)).toISOString().slice(0, 10);
 
 const app = `shop-${randomUUID().slice(0, 8)}`;
 const admin = new Carillon({ app });
-await admin.call('Apps_Create', { name: app, aliasChange: 'LOGOUT' });
-// The shop's pushes wake, which needs a push service. No device here has an address, so none is called.
-await admin.call('Wakes_SetService', { webpush: { subject: 'mailto:ops@example.com' } });
-const { token } = await admin.call('Apps_IssueToken', { name: 'shop', scopes: ['send', 'terminals'] });
+// No device here has an address, so the app's push service is never called.
+const token = await setUp(app);
 // The back-end reads its environment when it is loaded.
 Object.assign(process.env, { CARILLON_APP: app, CARILLON_TOKEN: token });
 const shop = await import('./backend.js');
@@ -48,7 +47,8 @@ async function eventually(read: () => unknown, expected: unknown): Promise<void>
 const shows = (device: Device, ...titles: string[]) => eventually(() => [...device.screen.values()], titles);
 
 async function signIn(id: string, user: string, plan = 'basic', language = 'en', timeZone = EAST): Promise<Device> {
-  await shop.signIn(id, user, plan);
+  await shop.saveAccount(user, { plan });
+  await shop.signIn(id, user);
   const device = new Device(fileStore(join(stores, id)), () => shop.renew(id, user), { language, timeZone });
   devices.push(device);
   await eventually(async () => {
@@ -65,7 +65,7 @@ test("an order notice waits for the user's first device, and is sent once", asyn
 });
 
 test('an order notice wakes a device that is not connected', async () => {
-  await shop.signIn('asleep', 'u12', 'basic');
+  await shop.signIn('asleep', 'u12');
   const { push } = await shop.orderShipped('u12', 12);
   await eventually(async () => (await admin.status(push)).wake?.unwakeableByReason, { 'no-address': 1 });
 });
@@ -79,7 +79,7 @@ test('a notice that is opened on the phone leaves the television', async () => {
 });
 
 test('a shared box passes nothing to its next user, and stops at a sign-out', async () => {
-  await shop.signIn('box', 'u3', 'basic');
+  await shop.signIn('box', 'u3');
   await shop.orderShipped('u3', 3);
   const box = await signIn('box', 'u4');
   equal(await shop.renew('box', 'u3'), null);
@@ -88,6 +88,38 @@ test('a shared box passes nothing to its next user, and stops at a sign-out', as
   await shop.signOut('box', 'u4');
   await eventually(() => box.terminal.state, 'signed-out');
   await shows(box);
+});
+
+test("an offer has the name from the user's record on each device, and never the previous user's", async () => {
+  await shop.saveAccount('u13', { plan: 'basic', name: 'Ana' });
+  const [phone, tablet] = await Promise.all([signIn('phone-13', 'u13'), signIn('tablet-13', 'u13')]);
+  await shop.offer('u13');
+  for (const device of [phone, tablet]) await shows(device, '10% off for Ana');
+  await shop.signOut('tablet-13', 'u13');
+  await eventually(() => tablet.terminal.state, 'signed-out');
+  await tablet.terminal.close();
+  const passedOn = await signIn('tablet-13', 'u14');
+  await shop.offer('u14');
+  await shows(passedOn, '10% off for you');
+});
+
+test('a user gets two offers a day, and order notices beyond that', async () => {
+  const phone = await signIn('phone-15', 'u15');
+  await Promise.all([shop.offer('u15'), shop.offer('u15')]);
+  const third = await shop.offer('u15');
+  await shop.orderShipped('u15', 15);
+  await shows(phone, '10% off for you', '10% off for you', 'Order 15 has shipped');
+  equal((await admin.explain(third.push, 'phone-15')).explanation, 'CAPPED');
+});
+
+test('a closed account leaves no record, device or push', async () => {
+  const phone = await signIn('phone-16', 'u16');
+  await shop.orderShipped('u16', 16);
+  await shows(phone, 'Order 16 has shipped');
+  await shop.closeAccount('u16');
+  const { record, devices, pushes } = await admin.exportUser('u16');
+  deepEqual([record?.tags, devices, pushes], [{}, [], []]);
+  await eventually(() => phone.terminal.state, 'signed-out');
 });
 
 test('a sale is one push', async (t) => {
@@ -121,7 +153,7 @@ test('a sale is one push', async (t) => {
     await eventually(async () => (await admin.status(push)).delivered, 4);
     await phone.tap(String(push));
     await eventually(async () => (await sale.status('user')).total?.opened, 1);
-    await shop.signIn('phone-7', 'u10', 'basic');
+    await shop.signIn('phone-7', 'u10');
     const audience = to.expression((await admin.status(reminder.push)).to);
     deepEqual((await admin.call('Pushes_DryRun', { audience, sample: 10 })).sample, ['phone-6']);
   });
