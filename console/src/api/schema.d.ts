@@ -24,6 +24,80 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/aliases/{user}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Returns what is stored on a user. The record of an unknown user is empty. */
+        get: operations["Terminals_GetUser"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/aliases/{user}:erase": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Deletes a user's devices and record, and removes the user from pushes, events and audit records. Opt-outs stay. An
+         *     unknown user is no error. Needs level 9.
+         */
+        post: operations["Terminals_EraseUser"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/aliases/{user}:export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Returns one page of what is stored about a user. Also needs the scopes `read` and `push`. Needs level 9. */
+        post: operations["Terminals_ExportUser"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/aliases/{user}:set": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Changes the tags, language, time zone and quiet hours that are stored on a user. All present and future devices of
+         *     the user show them instead of their own, until the user leaves. Issues no credential. Needs level 9.
+         */
+        post: operations["Terminals_SetUser"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/apps": {
         parameters: {
             query?: never;
@@ -859,6 +933,23 @@ export interface paths {
         put?: never;
         /** @description Removes terminals and aliases from the opt-out list. */
         post: operations["Audiences_OptIn"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/overview": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Counts an app's users and devices, and its sends and opens by day. Needs level 9. */
+        get: operations["Archive_Overview"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -1958,6 +2049,8 @@ export interface components {
             /** @description The quiet hours of terminals that have none of their own. Empty if there are none. */
             quietHours?: string;
             quotas?: components["schemas"]["Quotas"];
+            /** @description Has every field. */
+            sending?: components["schemas"]["SendingRules"];
             /**
              * Format: uint64
              * @description What counts against the quota `stored_bytes`.
@@ -2143,6 +2236,11 @@ export interface components {
              *     One of the fields of `of`.
              */
             unwakeable?: components["schemas"]["MarkedOf"];
+            /**
+             * @description Like `aliases`, but a push with `release` selects the devices of these users when it is due.
+             *     One of the fields of `of`.
+             */
+            user?: components["schemas"]["AliasList"];
             /**
              * @description All devices of the users of these terminals. A user is an alias, or a terminal without one.
              *     One of the fields of `of`.
@@ -2332,6 +2430,11 @@ export interface components {
         };
         /** @description The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it. */
         CampaignStatus: {
+            /**
+             * Format: uint64
+             * @description How many of the pushes are no longer stored. Only the label `campaign` keeps their counts.
+             */
+            purgedPushes?: string;
             /**
              * Format: uint64
              * @description The number of pushes.
@@ -2542,6 +2645,8 @@ export interface components {
             quotas?: components["schemas"]["Quotas"];
             /** @description The ACL rules with which the app begins, as in `TopicRules`. Ignored if the app already exists. Needs level 9. */
             rules?: string[];
+            /** @description If set, it is applied even if the app already exists. Needs level 9. */
+            sending?: components["schemas"]["SendingRules"];
             /**
              * @description If set, it is applied even if the app already exists.
              *     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -2576,6 +2681,29 @@ export interface components {
             token?: string;
             /** @description The MQTT user name, which is the app's name. */
             username?: string;
+        };
+        /** @description What happened on one day in UTC. */
+        DayCounts: {
+            /**
+             * Format: uint64
+             * @description The start of the day.
+             */
+            atMs?: string;
+            /**
+             * Format: uint64
+             * @description How often a terminal opened a push.
+             */
+            opened?: string;
+            /**
+             * Format: uint64
+             * @description The pushes that were accepted.
+             */
+            pushes?: string;
+            /**
+             * Format: uint64
+             * @description How often a push became delivered or sent for a terminal.
+             */
+            sent?: string;
         };
         /** @description The response of `Apps/Delete`. It has no fields. */
         DeleteAppResponse: Record<string, never>;
@@ -2617,6 +2745,8 @@ export interface components {
             optedOutCategories?: string[];
             /** @description As in `NewTerminal`. */
             quietHours?: string;
+            /** @description A change to the record of `alias`, without `app` and `user`. */
+            record?: components["schemas"]["SetUserRecordRequest"];
             /** @description Replaces the tags with these keys, and keeps the others. */
             tags?: {
                 [key: string]: components["schemas"]["TagValues"];
@@ -2713,6 +2843,13 @@ export interface components {
             audience?: string;
             /**
              * Format: uint64
+             * @description How many of the others belong to users who have reached a frequency cap of the category.
+             */
+            capped?: string;
+            /** @description The caps of the category, as in `SendingRules`. */
+            caps?: string;
+            /**
+             * Format: uint64
              * @description How many terminals of the audience have opted out, so that the push would be dropped for them.
              */
             optedOut?: string;
@@ -2722,6 +2859,15 @@ export interface components {
             unknown?: string[];
             /** @description As in `PushResponse`. */
             warnings?: string[];
+        };
+        EraseUserResponse: {
+            /**
+             * Format: uint64
+             * @description The number of terminals that were deleted.
+             */
+            deletedDevices?: string;
+            /** @description The alias is still on an opt-out list, so that the user's choice holds if the name returns. */
+            hasOptOuts?: boolean;
         };
         Error: {
             error: {
@@ -2882,9 +3028,11 @@ export interface components {
              *     LEFT_AUDIENCE: Dropped: the late audience no longer selected the terminal.
              *     QUIET_HOURS: Pending: the terminal is in its quiet hours, and the push is not urgent.
              *     OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
+             *     CAPPED: Dropped: the user had reached a frequency cap of the push's category.
+             *     HELD_OUT: Dropped: the user is in the variant that gets nothing.
              * @enum {string}
              */
-            explanation?: "EXPLANATION_UNSPECIFIED" | "NOT_IN_AUDIENCE" | "GROUP_CHOOSES" | "ACKNOWLEDGED" | "WRITTEN_UNANSWERED" | "TIME_TO_LIVE_OVER" | "RECALLED" | "REPLACED" | "SESSION_ENDED" | "WAS_OFFLINE" | "REFUSED_BY_TERMINAL" | "TOO_LARGE_FOR_TERMINAL" | "OWED_TOO_MUCH" | "TERMINAL_WAS_DELETED" | "NOT_CONNECTED" | "IN_FLIGHT" | "WAITING" | "EDGES_UNKNOWN" | "NOT_RELEASED" | "USER_LOGGED_OUT" | "OPTED_OUT" | "LEFT_AUDIENCE" | "QUIET_HOURS" | "OTHER_DEVICE";
+            explanation?: "EXPLANATION_UNSPECIFIED" | "NOT_IN_AUDIENCE" | "GROUP_CHOOSES" | "ACKNOWLEDGED" | "WRITTEN_UNANSWERED" | "TIME_TO_LIVE_OVER" | "RECALLED" | "REPLACED" | "SESSION_ENDED" | "WAS_OFFLINE" | "REFUSED_BY_TERMINAL" | "TOO_LARGE_FOR_TERMINAL" | "OWED_TOO_MUCH" | "TERMINAL_WAS_DELETED" | "NOT_CONNECTED" | "IN_FLIGHT" | "WAITING" | "EDGES_UNKNOWN" | "NOT_RELEASED" | "USER_LOGGED_OUT" | "OPTED_OUT" | "LEFT_AUDIENCE" | "QUIET_HOURS" | "OTHER_DEVICE" | "CAPPED" | "HELD_OUT";
             /** @description The terminal was handed over to the fallback webhook. */
             handedOver?: boolean;
             /** @description For a push with texts: the language of the text that the terminal got or would get now, or `default`. */
@@ -2943,6 +3091,8 @@ export interface components {
              */
             state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
             terminal?: string;
+            /** @description The name of the terminal's variant, once the push has assigned one. */
+            variant?: string;
             /** @description Set once waking the terminal has a result. */
             wake?: components["schemas"]["WakeMark"];
             /** @description The explanation as text, for people. */
@@ -2958,6 +3108,24 @@ export interface components {
         /** @description Some exported terminals. */
         ExportDevicesResponse: {
             devices?: components["schemas"]["Device"][];
+        };
+        /** @description A push as one user got it. */
+        ExportedPush: {
+            /** Format: uint64 */
+            acceptedAtMs?: string;
+            category?: string;
+            labels?: {
+                [key: string]: string;
+            };
+            /** @description That device reported the push as opened. */
+            opened?: boolean;
+            /** @description The text of that device, or else the default text. A template is not filled. */
+            payload?: string;
+            /** Format: uint64 */
+            push?: string;
+            /** @description The state of the user's device that got furthest, such as `delivered`. Empty if the push was for none. */
+            state?: string;
+            topic?: string;
         };
         /** @description Limits the items that are posted to an app's fallback webhook. Further items wait for the next period. */
         FallbackBudget: {
@@ -3094,11 +3262,17 @@ export interface components {
         FunnelResponse: {
             /**
              * Format: uint64
+             * @description How many pushes of the campaign are no longer stored. Each of them adds its own counts, so a terminal counts once
+             *     for each. A funnel by user leaves them out, also from `pushes`.
+             */
+            purgedPushes?: string;
+            /**
+             * Format: uint64
              * @description The number of pushes.
              */
             pushes?: string;
             /**
-             * @description The counts by language or channel, largest audience first. A terminal can be in several rows of a campaign, and in
+             * @description The counts by language, channel or variant, largest audience first. A terminal can be in several rows of a campaign, and in
              *     `fallback` as well as another channel.
              */
             rows?: components["schemas"]["FunnelRow"][];
@@ -3694,7 +3868,7 @@ export interface components {
         ListedCampaign: {
             /** @description The label, as `KEY=VALUE`. */
             label?: string;
-            /** @description The campaign's newest push. */
+            /** @description The campaign's newest push, unless only its totals are left. */
             newest?: components["schemas"]["ListedPush"];
             totals?: components["schemas"]["CampaignStatus"];
         };
@@ -3706,7 +3880,7 @@ export interface components {
              */
             preview?: string;
             /**
-             * @description The state of the request's `terminal`, if the request names one.
+             * @description The state of the request's `terminal`, or of the device of its `user` that got furthest.
              *     PENDING: The terminal has still to receive the push.
              *     DELIVERED: The terminal acknowledged the push.
              *     SENT: The terminal may have the push, and no acknowledgement is expected.
@@ -4185,6 +4359,29 @@ export interface components {
         Or: {
             members?: components["schemas"]["Audience"][];
         };
+        OverviewResponse: {
+            /** @description Every day, oldest first. */
+            days?: components["schemas"]["DayCounts"][];
+            /**
+             * Format: uint64
+             * @description The registered terminals.
+             */
+            devices?: string;
+            /**
+             * Format: uint64
+             * @description The terminals that are connected or have a wake address.
+             */
+            reachable?: string;
+            /** @description Those terminals by channel: `mqtt`, `webpush`, `fcm`, `apns` and `webhook`. One can be in `mqtt` and another. */
+            reachableByChannel?: {
+                [key: string]: string;
+            };
+            /**
+             * Format: uint64
+             * @description The aliases that have a terminal.
+             */
+            users?: string;
+        };
         /** @description Checks the password against the app's password users. */
         PasswdLogin: {
             /** @description Looks users up by client id instead of user name. */
@@ -4231,11 +4428,15 @@ export interface components {
             properties?: components["schemas"]["Properties"];
             /** Format: int64 */
             qos?: number;
+            /** @description The texts are templates. */
+            template?: boolean;
             /** @description The translations by language. Each has only `payload`, as terminals receive it. */
             texts?: {
                 [key: string]: components["schemas"]["Text"];
             };
             topic?: string;
+            /** @description The variants. Their texts have only `payload`. */
+            variants?: components["schemas"]["Variant"][];
         };
         /** @description A message, and the terminals to deliver it to. */
         PushRequest: {
@@ -4329,6 +4530,11 @@ export interface components {
              *     `refuse_unknown`.
              */
             skipUnknown?: boolean;
+            /**
+             * @description Fills `{{key}}` and `{{key|default}}` in all texts from each terminal's tags. Not allowed in a push to subscribers.
+             *     Needs level 9.
+             */
+            template?: boolean;
             /** @description The payload as UTF-8 text, instead of `payload`. */
             text?: string;
             /**
@@ -4346,6 +4552,11 @@ export interface components {
              * @description The time to live. 0 means the default.
              */
             ttlMs?: string;
+            /**
+             * @description Splits the users among 2 to 10 variants. All devices of a user get the same one. Not allowed in a push to
+             *     subscribers. Needs level 9.
+             */
+            variants?: components["schemas"]["Variant"][];
             /**
              * @description If the user has no terminal, the push waits for their next one until it expires. The audience must be one alias.
              *     Needs QoS 1 or 2. With `release`, it implies `late_audience`.
@@ -4804,6 +5015,30 @@ export interface components {
             waitForDevice?: boolean;
             wake?: components["schemas"]["WakeOptions"];
         };
+        /** @description An app's rules for what its back-ends send to users. In a request, an absent field keeps its value. */
+        SendingRules: {
+            /**
+             * @description Frequency caps, separated by commas. With `marketing=2/1d`, at most 2 pushes of that category are released to a user
+             *     within any 24 hours; the others are dropped as `capped`. The units are `s`, `m`, `h` and `d`.
+             */
+            caps?: string;
+            /** @description The categories that pushes and opt-outs may have, separated by commas. Empty allows any. */
+            categories?: string;
+            /**
+             * @description FALLBACK_PER_UNSPECIFIED: Keeps the setting.
+             *     FALLBACK_PER_TERMINAL: Each terminal that a push has not reached. This is the default.
+             *     FALLBACK_PER_USER: Each user whom a push has reached on no device.
+             * @enum {string}
+             */
+            fallbackPer?: "FALLBACK_PER_UNSPECIFIED" | "FALLBACK_PER_TERMINAL" | "FALLBACK_PER_USER";
+            /** @description Refuses a push without a category, unless it is for the subscribers of a topic. */
+            requireCategory?: boolean;
+            /**
+             * Format: uint64
+             * @description How long the totals of a campaign are kept after its last push is removed. The default is 396 days.
+             */
+            totalsRetentionMs?: string;
+        };
         /** @description A temporary log filter. */
         SetLogLevelRequest: {
             /** @description A filter in the form of the setting `log.level`. Empty restores the configured filter. */
@@ -4825,6 +5060,29 @@ export interface components {
         SetRevocationListRequest: {
             /** @description One complete CRL in DER. It must not be older than the CA's current list. */
             list?: string;
+        };
+        /** @description A change to a user's record. What it does not mention stays as it is. */
+        SetUserRecordRequest: {
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+            /** @description A BCP 47 language tag such as `pt-BR`. Empty removes it. */
+            language?: string;
+            /** @description Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them. */
+            quietHours?: string;
+            /** @description The keys of the tags to remove. */
+            removeTags?: string[];
+            /** @description Like `tags`, for those with several values. */
+            tagLists?: {
+                [key: string]: components["schemas"]["TagValues"];
+            };
+            /** @description Tags to add, or to give a new value. A record has at most 64 values. */
+            tags?: {
+                [key: string]: string;
+            };
+            /** @description An IANA time zone such as `Europe/Berlin`. Empty removes it. */
+            timeZone?: string;
+            /** @description The user's alias. */
+            user?: string;
         };
         /** @description Password users to add or replace. */
         SetUsersRequest: {
@@ -5456,6 +5714,8 @@ export interface components {
             /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
             quietHours?: string;
             quotas?: components["schemas"]["Quotas"];
+            /** @description Needs level 9. */
+            sending?: components["schemas"]["SendingRules"];
             /**
              * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
              *     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
@@ -5546,10 +5806,70 @@ export interface components {
             /** @description The user's own ACL rules, which are checked before the app's. Only a token for all apps can grant `$SYS`. */
             rules?: string[];
         };
+        /** @description One page of an export. Only the first has the record, the devices and the opt-outs. */
+        UserExport: {
+            /** @description The terminals that have the alias, at most 1,000. */
+            devices?: components["schemas"]["Terminal"][];
+            /** @description The stored events of `devices`, oldest first. */
+            events?: components["schemas"]["Event"][];
+            /** @description Empty on the last page. Other pages may have no items. */
+            next?: string;
+            /** @description The alias is on the opt-out list. */
+            optedOut?: boolean;
+            /** @description The categories on whose lists the alias is. */
+            optedOutCategories?: string[];
+            /** @description The stored pushes that named the user or were for one of the user's devices, newest first. */
+            pushes?: components["schemas"]["ExportedPush"][];
+            record?: components["schemas"]["UserRecord"];
+        };
         /** @description An MQTT 5 User Property. */
         UserProperty: {
             name?: string;
             value?: string;
+        };
+        /** @description What is stored on a user. Where a value is empty, each device has its own. */
+        UserRecord: {
+            /**
+             * Format: int64
+             * @description The number of terminals that have the alias.
+             */
+            devices?: number;
+            /** @description A language tag such as `pt-BR`. */
+            language?: string;
+            /** @description Local hours such as `22:00-07:00`, or `off`. */
+            quietHours?: string;
+            /** @description The tags that have several values. They are not in `tags`. */
+            tagLists?: {
+                [key: string]: components["schemas"]["TagValues"];
+            };
+            /** @description The tags that have one value. */
+            tags?: {
+                [key: string]: string;
+            };
+            /** @description An IANA time zone, or an offset such as `+05:30`. */
+            timeZone?: string;
+            /** @description The user's alias. */
+            user?: string;
+            /** @description As in `PushResponse`. */
+            warnings?: string[];
+        };
+        /** @description One variant of a push. */
+        Variant: {
+            /** @description Its users get nothing, and are dropped as `held-out`. Not allowed with `text`. */
+            holdout?: boolean;
+            /** @description 1 to 64 letters, digits, `-`, `_` or `.`. */
+            name?: string;
+            /**
+             * Format: int64
+             * @description Its part of the users. If all are 0, the parts are equal. Otherwise they add up to 100.
+             */
+            percent?: number;
+            /** @description Its text, which is completed like a translation. If absent, the variant has the push's own text and translations. */
+            text?: components["schemas"]["Text"];
+            /** @description The translations of `text`, as in `PushRequest`. */
+            texts?: {
+                [key: string]: components["schemas"]["Text"];
+            };
         };
         /** @description A terminal's wake address, without its URL or token. */
         WakeAddress: {
@@ -5798,6 +6118,184 @@ export interface operations {
             };
         };
     };
+    Terminals_GetUser: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The user's alias. */
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UserRecord"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_EraseUser: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The user's alias. */
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description The app's name. Empty means the app `default`. */
+                    app?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EraseUserResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_ExportUser: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The user's alias. */
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description `next` of the previous page, or empty for the first page. */
+                    after?: string;
+                    /** @description The app's name. Empty means the app `default`. */
+                    app?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UserExport"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_SetUser: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The user's alias. */
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description The app's name. Empty means the app `default`. */
+                    app?: string;
+                    /** @description A BCP 47 language tag such as `pt-BR`. Empty removes it. */
+                    language?: string;
+                    /** @description Local hours that begin and end on quarter hours, such as `22:00-07:00`, or `off`. Empty removes them. */
+                    quietHours?: string;
+                    /** @description The keys of the tags to remove. */
+                    removeTags?: string[];
+                    /** @description Like `tags`, for those with several values. */
+                    tagLists?: {
+                        [key: string]: components["schemas"]["TagValues"];
+                    };
+                    /** @description Tags to add, or to give a new value. A record has at most 64 values. */
+                    tags?: {
+                        [key: string]: string;
+                    };
+                    /** @description An IANA time zone such as `Europe/Berlin`. Empty removes it. */
+                    timeZone?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UserRecord"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Apps_List: {
         parameters: {
             query?: {
@@ -6026,6 +6524,8 @@ export interface operations {
                     /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
                     quietHours?: string;
                     quotas?: components["schemas"]["Quotas"];
+                    /** @description Needs level 9. */
+                    sending?: components["schemas"]["SendingRules"];
                     /**
                      * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
                      *     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
@@ -7469,7 +7969,10 @@ export interface operations {
                 push?: string;
                 /** @description The campaign's label, as `KEY=VALUE`. */
                 label?: string;
-                /** @description `terminal` (the default) or `user` selects what is counted. `language` and `channel` count terminals, and add `rows`. */
+                /**
+                 * @description `terminal` (the default) or `user` selects what is counted. `language`, `channel` and `variant` count terminals, and
+                 *     add `rows`.
+                 */
                 by?: string;
             };
             header?: never;
@@ -8063,6 +8566,42 @@ export interface operations {
             };
         };
     };
+    Archive_Overview: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+                /** @description How many days to return, ending today: at most 400, and 0 means 30. */
+                days?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["OverviewResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Archive_List: {
         parameters: {
             query?: {
@@ -8092,6 +8631,8 @@ export interface operations {
                 limit?: number;
                 /** @description Only pushes of this kind. */
                 kind?: "LIST_KIND_ANY" | "LIST_KIND_BACK_END" | "LIST_KIND_CAMPAIGN" | "LIST_KIND_SCHEDULED" | "LIST_KIND_HELD" | "LIST_KIND_TERMINAL";
+                /** @description Only pushes that named this user, or were for a device while the user had it. Not allowed with `terminal`. */
+                user?: string;
             };
             header?: never;
             path?: never;
@@ -8690,6 +9231,8 @@ export interface operations {
                 limit?: number;
                 /** @description Only pushes of this kind. */
                 kind?: "LIST_KIND_ANY" | "LIST_KIND_BACK_END" | "LIST_KIND_CAMPAIGN" | "LIST_KIND_SCHEDULED" | "LIST_KIND_HELD" | "LIST_KIND_TERMINAL";
+                /** @description Only pushes that named this user, or were for a device while the user had it. Not allowed with `terminal`. */
+                user?: string;
             };
             header?: never;
             path?: never;

@@ -12,6 +12,7 @@ type MayBeAbsent =
   | 'lastConnection'
   | 'lastRefusal'
   | 'leader'
+  | 'newest'
   | 'openRate'
   | 'options'
   | 'overrides'
@@ -20,6 +21,7 @@ type MayBeAbsent =
   | 'rebalance'
   | 'release'
   | 'report'
+  | 'sending'
   | 'wake'
   | 'wakeAddress';
 
@@ -33,6 +35,7 @@ export type Answer<T> = T extends (infer Item)[]
     : T;
 
 export type App = Answer<Schemas['App']>;
+export type AppOverview = Answer<Schemas['OverviewResponse']>;
 export type AuditRecord = Answer<Schemas['AuditRecord']>;
 export type BridgeStatus = Answer<Schemas['BridgeStatus']>;
 export type Caller = Answer<Schemas['CallerResponse']>;
@@ -59,6 +62,7 @@ export type Terminal = Answer<Schemas['Terminal']>;
 export type TimelinePoint = Answer<Schemas['TimelinePoint']>;
 export type Token = Answer<Schemas['Token']>;
 export type TraceEvent = Answer<Schemas['TraceEvent']>;
+export type UserRecord = Answer<Schemas['UserRecord']>;
 export type WakeService = Answer<Schemas['WakeService']>;
 export type Webhook = Answer<Schemas['Webhook']>;
 
@@ -70,5 +74,6 @@ export type PushRequest = Schemas['PushRequest'];
 export type PushText = Schemas['Text'];
 export type Quotas = Schemas['Quotas'];
 export type Refusal = Schemas['Error'];
+export type Variant = Schemas['Variant'];
 export type WakeOverrides = Schemas['WakeOverrides'];
 export type WakeForm = NonNullable<Schemas['WakeOptions']['form']>;

@@ -28,7 +28,7 @@ export function Campaign({ label }: { label: string }) {
   const [key = '', ...value] = label.split('=');
   const quoted = pair(key, value.join('='));
 
-  const actions = may.push && data && (
+  const actions = may.push && data && data.pushes !== data.purgedPushes && (
     <>
       {data.status.delivered !== '0' && (
         <a

@@ -11,6 +11,7 @@ import { visible } from '../../lib/text';
 import { Export } from '../../ui/Export';
 import { Field } from '../../ui/Field';
 import { Filters } from '../../ui/Filters';
+import { Badge } from '../../ui/marks';
 import { Failure, Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { Pager, usePages } from '../../ui/Pager';
@@ -35,6 +36,11 @@ function useOpenRates(campaigns: ListedCampaign[]): Polled<Map<string, string>> 
     labels.sort(),
     15_000,
   );
+}
+
+function summaryOf({ newest, totals }: ListedCampaign): string {
+  if (newest) return newest.preview || visible(newest.status.topic);
+  return totals.purgedPushes === totals.pushes ? 'Only its totals are left.' : 'Its newest push is no longer stored.';
 }
 
 export function Campaigns() {
@@ -70,28 +76,37 @@ export function Campaigns() {
               empty={
                 next
                   ? 'None found yet. The next page searches further back.'
-                  : 'No campaign was found. To start one, give a push a label such as campaign=spring.'
+                  : 'No campaign was found. To start one, name it when you compose a push.'
               }
               columns={[
                 {
                   head: 'Campaign',
-                  cell: ({ label, newest }) => (
+                  cell: (campaign) => (
                     <div class="summary">
-                      <a class="id" href={href(['campaigns', label])}>
-                        {visible(label)}
+                      <a class="id" href={href(['campaigns', campaign.label])}>
+                        {visible(campaign.label)}
                       </a>
                       <small>
-                        <bdi>{newest.preview || visible(newest.status.topic)}</bdi>
+                        <bdi>{summaryOf(campaign)}</bdi>
                       </small>
                     </div>
                   ),
                 },
-                { head: 'Newest push', class: 'tight', cell: ({ newest }) => <Phase status={newest.status} /> },
+                {
+                  head: 'Newest push',
+                  class: 'tight',
+                  cell: ({ newest }) =>
+                    newest ? <Phase status={newest.status} /> : <Badge tone="plain">Not stored</Badge>,
+                },
                 { head: 'Pushes', class: 'number roomy', cell: ({ totals }) => count(totals.pushes) },
                 { head: 'States', class: 'bar short roomy', cell: ({ totals }) => <StateBar counts={totals.status} /> },
                 { head: 'Addressed', class: 'number wide', cell: ({ totals }) => sizeOf(totals.status) },
                 { head: 'Open rate', class: 'number', cell: ({ label }) => rates.data?.get(label) ?? '–' },
-                { head: 'Start', class: 'number wide', cell: ({ newest }) => <Sent status={newest.status} /> },
+                {
+                  head: 'Start',
+                  class: 'number wide',
+                  cell: ({ newest, totals }) => <Sent status={newest?.status ?? totals.status} />,
+                },
               ]}
             />
           )}
