@@ -1,13 +1,13 @@
 import { ADDRESSES, OPERATORS, pair, quote, TERMS, type Context, type Suggestion } from '../lib/audience';
 import { plural } from '../lib/format';
 import { answer, api } from './client';
+import { savedAudiences, tagNames, usersByPrefix } from './names';
 import { terminalsByPrefix } from './terminals';
 
 export async function suggest(app: string, context: Context, signal: AbortSignal): Promise<Suggestion[]> {
   const { prefix } = context;
   const fitting = (all: Suggestion[]) => all.filter(({ insert }) => insert.startsWith(prefix));
-  const tags = async (key?: string) =>
-    (await answer(api.GET('/v1/tags', { params: { query: { app, key, prefix } }, signal }))).names;
+  const tags = (key?: string) => tagNames({ app, key, prefix }, signal);
 
   switch (context.kind) {
     case 'term':
@@ -27,13 +27,11 @@ export async function suggest(app: string, context: Context, signal: AbortSignal
       return terminals.map(({ id, alias }) => ({ insert: `${quote(id)} `, hint: alias }));
     }
     case 'alias': {
-      const { aliases } = await answer(
-        api.GET('/v1/aliases', { params: { query: { app, prefix, limit: 20 } }, signal }),
-      );
+      const aliases = await usersByPrefix(app, prefix, signal);
       return aliases.map(({ alias, devices }) => ({ insert: `${quote(alias)} `, hint: plural(devices, 'device') }));
     }
     case 'saved': {
-      const { audiences } = await answer(api.GET('/v1/audiences', { params: { query: { app } }, signal }));
+      const audiences = await savedAudiences(app, signal);
       return fitting(audiences.map(({ name, expression }) => ({ insert: `${name} `, hint: expression })));
     }
     case 'push': {

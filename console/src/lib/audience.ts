@@ -13,6 +13,10 @@ export const dependsOnStatus = (text: string): boolean =>
 
 export const usesTopic = (text: string): boolean => text.match(TOKEN)?.includes('topic') ?? false;
 
+/** Whether an audience has a term `user:`, with which a push that has a plan always has a late audience. */
+export const namesUser = (text: string): boolean =>
+  text.match(TOKEN)?.some((word) => word.startsWith('user:')) ?? false;
+
 export type Wanted =
   | { kind: 'term' | 'operator' | 'tagKey' | 'has' | 'alias' | 'saved' | 'terminal' | 'address' | 'push' | 'nothing' }
   | { kind: 'tagValue'; key: string };
@@ -20,7 +24,7 @@ export type Wanted =
 /** What may be written at the caret. A completion replaces `from` up to `to`, and begins with `prefix`. */
 export type Context = Wanted & { prefix: string; from: number; to: number };
 
-const TOKEN = /[()]|(?:"(?:\\.?|[^"\\])*"?|[^\s()"])+/g;
+export const TOKEN = /[()]|(?:"(?:\\.?|[^"\\])*"?|[^\s()"])+/g;
 const NAME = String.raw`(?:"(?:\\.|[^"\\])*"|[^",=<>])+`;
 const TAG_KEY = new RegExp(`^tag:(${NAME})(?:[<>]=?|=)`);
 const EARLIER_IDS = /^terminal:(?:(?:"(?:\\.|[^"\\])*"|[^",])+,)*/;
@@ -54,7 +58,7 @@ export function contextAt(text: string, caret: number): Context {
   const head = /^[a-z]+:/.exec(typed)?.[0];
   if (head === 'tag:') return after(head, { kind: 'tagKey' });
   if (head === 'has:') return after(head, { kind: 'has' });
-  if (head === 'alias:') return after(head, { kind: 'alias' });
+  if (head === 'alias:' || head === 'user:') return after(head, { kind: 'alias' });
   if (head === 'saved:') return after(head, { kind: 'saved' });
   if (head === 'address:') return after(head, { kind: 'address' });
   if (head) return after(head, { kind: /^(delivered|pending|displayed|opened):/.test(head) ? 'push' : 'nothing' });
@@ -74,6 +78,7 @@ export const TERMS: Suggestion[] = [
   { insert: 'tag:', hint: 'with a tag: fw=2.3, fw<2.3' },
   { insert: 'terminal:', hint: 'by id, or several with commas' },
   { insert: 'alias:', hint: 'the terminals of a user' },
+  { insert: 'user:', hint: 'the devices that a user has when the push is due' },
   { insert: 'users(', hint: 'all devices of the users in an audience' },
   { insert: 'has:', hint: 'with any value for a tag' },
   { insert: 'language:', hint: 'by language: es,pt' },

@@ -1,5 +1,8 @@
 import { pair, unquote } from './audience';
 
+/** The key of the label that names a campaign. Only its totals outlive the pushes. */
+export const CAMPAIGN = 'campaign';
+
 const QUOTED = String.raw`"(?:\\.|[^"\\])*"`;
 const LABEL = new RegExp(String.raw`\s*(${QUOTED}|[^=,]*)\s*(?:=\s*(${QUOTED}|[^,]*))?\s*(?:,|$)`, 'g');
 

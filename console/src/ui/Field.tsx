@@ -102,6 +102,7 @@ export type Options<T extends string = string> = readonly (readonly [value: T, t
 interface SelectProps extends Common {
   options: Options;
   disabled?: boolean;
+  required?: boolean;
 }
 
 export function Select({ label, hint, onValue, options, ...select }: SelectProps) {
@@ -123,6 +124,7 @@ export function Select({ label, hint, onValue, options, ...select }: SelectProps
 interface CheckProps extends Omit<Common, 'onValue'> {
   checked?: boolean;
   defaultChecked?: boolean;
+  disabled?: boolean;
   required?: boolean;
   onValue?: (checked: boolean) => void;
 }

@@ -6,6 +6,7 @@ import type { Values } from '../../lib/form';
 import { justBefore } from '../../lib/prefix';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
+import { AudienceBuilder } from '../../ui/AudienceBuilder';
 import { AudienceInput } from '../../ui/AudienceInput';
 import { Field } from '../../ui/Field';
 import { Reach, useReach } from '../compose/Reach';
@@ -15,6 +16,7 @@ function Definition({ expression }: { expression: string }) {
   return (
     <>
       <AudienceInput label="Audience" name="expression" required value={value} onValue={setValue} />
+      <AudienceBuilder value={value} onValue={setValue} isSaved />
       <Reach {...useReach(value)} ignoreOptOut />
     </>
   );
