@@ -12,11 +12,20 @@ function decoded(payload: string, contentType: string | undefined): PushText {
 /** A message and its translations, as in a request. */
 export type Translated = PushText & Pick<PushRequest, 'texts'>;
 
-export function decodeContent({ payload, texts, properties }: PushContent): Translated {
+export type Message = Translated & Pick<PushRequest, 'template' | 'variants'>;
+
+export function decodeContent({ payload, texts, properties, template, variants }: PushContent): Message {
   const type = properties?.contentType;
+  const translations = (texts: PushContent['texts']) =>
+    Object.fromEntries(Object.entries(texts).map(([language, text]) => [language, decoded(text.payload, type)]));
   return {
     ...decoded(payload, type),
-    texts: Object.fromEntries(Object.entries(texts).map(([language, text]) => [language, decoded(text.payload, type)])),
+    texts: translations(texts),
+    template,
+    variants: variants.map(({ text, texts, ...variant }) => ({
+      ...variant,
+      ...(text && { text: decoded(text.payload, type), texts: translations(texts) }),
+    })),
   };
 }
 

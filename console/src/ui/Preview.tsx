@@ -1,6 +1,6 @@
 import type { PushNotification, PushText } from '../api/types';
 import { fromBase64, toHex } from '../lib/bytes';
-import { byLanguage, isEmptyText, type Translated } from '../lib/content';
+import { byLanguage, isEmptyText, type Message, type Translated } from '../lib/content';
 import { formatLabels } from '../lib/labels';
 import { languageName } from '../lib/language';
 import { levelName } from '../lib/notification';
@@ -75,8 +75,28 @@ export function Preview({ text, base, caption }: Props) {
   );
 }
 
-/** A message in each of its languages. */
-export function Previews({ message }: { message: Translated }) {
+/** A message in each of its variants and languages. */
+export function Previews({ message }: { message: Message }) {
+  if (!message.variants?.length) return <Translations message={message} />;
+  return (
+    <div class="previews">
+      {message.variants.map(({ name, percent, holdout, text, texts }) => (
+        <div key={name} class="variant" role="group" aria-label={`Variant ${name}`}>
+          <p>
+            <strong>Variant {name}</strong> <span class="muted">{percent}% of users</span>
+          </p>
+          {holdout ? (
+            <p class="notification muted">Held out: these users get nothing.</p>
+          ) : (
+            <Translations message={text ? { ...text, texts } : message} />
+          )}
+        </div>
+      ))}
+    </div>
+  );
+}
+
+function Translations({ message }: { message: Translated }) {
   const texts = byLanguage(message);
   return (
     <div class="previews">

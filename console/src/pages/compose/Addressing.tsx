@@ -1,6 +1,8 @@
+import { campaignNames, declaredCategories } from '../../api/names';
 import { listOptOuts } from '../../api/optOuts';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
+import { AudienceBuilder } from '../../ui/AudienceBuilder';
 import { AudienceInput } from '../../ui/AudienceInput';
 import { Field } from '../../ui/Field';
 import { bindings, type Edit } from './draft';
@@ -9,6 +11,8 @@ export function Addressing(props: Edit) {
   const { app } = useSession();
   const { field } = bindings(props);
   const optOuts = usePoll((signal) => listOptOuts({ app }, signal), [], 0);
+  const declared = usePoll((signal) => declaredCategories(app, signal), [], 0);
+  const campaigns = usePoll((signal) => campaignNames(app, signal), [], 0);
   return (
     <>
       <AudienceInput
@@ -22,17 +26,24 @@ export function Addressing(props: Edit) {
           </>
         }
       />
-      <div class="fields">
+      <AudienceBuilder {...field('audience')} />
+      <div class="fields three">
+        <Field
+          label="Campaign"
+          hint="Its pushes share one funnel."
+          suggestions={campaigns.data ?? []}
+          {...field('campaign')}
+        />
         <Field
           label="Category"
           hint="Such as marketing. People can opt out of each category."
-          suggestions={Object.keys(optOuts.data?.categories ?? {})}
+          suggestions={declared.data?.length ? declared.data : Object.keys(optOuts.data?.categories ?? {})}
           {...field('category')}
         />
         <Field
           label="Labels"
-          placeholder="campaign=spring, team=shop"
-          hint="Pushes with the same label form a campaign."
+          placeholder="team=shop, season=spring"
+          hint="For finding the push later."
           {...field('labels')}
         />
       </div>

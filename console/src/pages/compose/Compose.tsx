@@ -1,12 +1,13 @@
 import { useLayoutEffect } from 'preact/hooks';
 import { pushContent, pushStatus } from '../../api/pushes';
 import type { Query } from '../../lib/hash';
+import { parseLabels } from '../../lib/labels';
 import { usePoll } from '../../lib/poll';
 import { setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { copyOf, reminderOf } from './copy';
+import { copyOf, labelsDraft, reminderOf } from './copy';
 import { EMPTY, type Draft } from './draft';
 import { Editor } from './Editor';
 import { loadDraft } from './storage';
@@ -14,7 +15,11 @@ import { loadDraft } from './storage';
 /** The draft that a link to Compose asks for, and the unsent one that it displaces. */
 async function open(app: string, query: Query, signal: AbortSignal): Promise<{ initial: Draft; displaced?: Draft }> {
   const { to, topic, labels, remind, duplicate, edit } = query;
-  const given = { ...(to && { audience: to }), ...(topic && { topic }), ...(labels && { labels }) };
+  const given = {
+    ...(to && { audience: to }),
+    ...(topic && { topic }),
+    ...(labels && labelsDraft(parseLabels(labels))),
+  };
   const stored = loadDraft(app);
   const source = remind ?? duplicate ?? edit;
   if (!source) {

@@ -8,6 +8,7 @@ import { Field, Labelled, Segments, TextArea } from '../../ui/Field';
 import { Failure, Notice } from '../../ui/Notice';
 import { bindings, type Edit, type WakeSupport } from './draft';
 import { bindText, Languages, type TextEdit } from './Languages';
+import { Personal } from './Personal';
 import { Platform } from './Platform';
 import { jsonProblem } from './request';
 import { Waking } from './Waking';
@@ -38,6 +39,7 @@ export function Message(props: TextEdit & { support?: WakeSupport }) {
           {isNotification ? <NotificationFields {...props} /> : <TextPayload {...props} />}
         </>
       )}
+      <Personal {...props} />
       <Waking {...props} />
       <div class="fields">
         <Field

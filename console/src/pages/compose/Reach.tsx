@@ -57,7 +57,7 @@ export function Reach({ data, error, ignoreOptOut }: Polled<DryRun | null> & { i
 }
 
 export function ReachWarnings({
-  reach: { warnings, optedOut, unknown },
+  reach: { warnings, optedOut, capped, caps, unknown },
   ignoreOptOut,
 }: {
   reach: DryRun;
@@ -69,6 +69,11 @@ export function ReachWarnings({
       {optedOut !== '0' && !ignoreOptOut && (
         <Notice tone="plain">
           {plural(optedOut, 'terminal has', 'terminals have')} opted out and will not receive the push.
+        </Notice>
+      )}
+      {capped !== '0' && (
+        <Notice tone="warn">
+          {plural(capped, 'terminal')} would not receive the push now, because of the frequency cap {caps}.
         </Notice>
       )}
       {unknown.length > 0 && (

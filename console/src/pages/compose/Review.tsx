@@ -66,6 +66,7 @@ export function Review({ request, replaces, reach, couldWake, onSent, onClose }:
               App: app,
               Audience: <Literal text={request.audience?.expression ?? ''} />,
               ...optionsInWords(request),
+              Texts: request.template && "Filled from each terminal's tags",
               Topic: <Literal text={request.topic ?? ''} />,
               Labels: visible(formatLabels(request.labels ?? {})),
               Properties: propertiesInWords(request.properties),

@@ -2,7 +2,7 @@ import { IF_PAST } from '../../lib/plan';
 import { Card } from '../../ui/Card';
 import { Check, Field, Segments, Select } from '../../ui/Field';
 import { IconButton } from '../../ui/Icon';
-import { bindings, hasPlan, isLate, type Edit, type StageDraft } from './draft';
+import { bindings, hasPlan, isLate, mustBeLate, type Edit, type StageDraft } from './draft';
 
 const STARTS = [
   ['now', 'Now'],
@@ -57,6 +57,7 @@ export function Schedule({ draft, edit }: Edit) {
           label="Late audience"
           hint="Selects the recipients when the push goes out. Otherwise they are fixed now."
           checked={isLate(draft)}
+          disabled={mustBeLate(draft)}
           onValue={(late) => edit({ late })}
         />
       )}

@@ -27,7 +27,7 @@ export function Trial({ message }: { message: () => Promise<PushRequest> }) {
   return (
     <Card title="Test on one terminal">
       <form onSubmit={submitted((values) => task.run(() => test(values.text('terminal'))))}>
-        <Labelled label="Test terminal" hint="Sent without schedule, labels, category or fallback.">
+        <Labelled label="Test terminal" hint="Sent without schedule, labels, category, variants or fallback.">
           {(control) => (
             <div class="joined">
               <input

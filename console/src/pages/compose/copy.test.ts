@@ -11,7 +11,7 @@ function copy(status: object, content: object = {}): Draft {
   const plain = { to: 'all', topic: 't', category: '', collapseKey: '', labels: {} };
   return copyOf(
     { ...plain, ...status } as Status,
-    { payload: btoa('hi'), texts: {}, qos: 1, ...content } as PushContent,
+    { payload: btoa('hi'), texts: {}, qos: 1, variants: [], ...content } as unknown as PushContent,
   );
 }
 
@@ -39,7 +39,7 @@ test.each<Plan>([
     collapseKey: 'k',
     priority: 'URGENT',
     enough: 'ENOUGH_OPENED',
-    labels: { a: 'b, c' },
+    labels: { a: 'b, c', campaign: 'new year' },
   };
   expect(requestOf(copy({ ...shared, plan, options }))).toMatchObject({ ...shared, ...options, release: plan });
 });
@@ -86,3 +86,19 @@ test('a copy keeps a fallback that waits for an opening', () =>
     requestOf(copy({ options: { ttlMs: '1000', fallback: { afterMs: '1000', unlessOpened: true } } })).fallback
       ?.unlessOpened,
   ).toBe(true));
+
+test('a copy stays a template, and keeps its variants', () => {
+  const variants = [
+    { name: 'a', percent: 45, texts: {} },
+    { name: 'b', percent: 45, text: stored({ title: 'B' }), texts: { es: stored({ title: 'Be' }) } },
+    { name: 'none', percent: 10, holdout: true, texts: {} },
+  ];
+  expect(requestOf(copy({}, { ...stored({ title: '{{a}}' }), properties, template: true, variants }))).toMatchObject({
+    template: true,
+    variants: [
+      { name: 'a', percent: 45 },
+      { text: { notification: { title: 'B' } }, texts: { es: { notification: { title: 'Be' } } } },
+      { holdout: true },
+    ],
+  });
+});

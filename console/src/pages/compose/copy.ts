@@ -4,7 +4,7 @@ import type { Plan, PushContent, PushNotification, PushText, Status } from '../.
 import { fromBase64 } from '../../lib/bytes';
 import { byLanguage, decodeContent } from '../../lib/content';
 import { formatDuration, MINUTE } from '../../lib/format';
-import { formatLabels } from '../../lib/labels';
+import { CAMPAIGN, formatLabels } from '../../lib/labels';
 import { propertiesInWords } from '../../lib/options';
 import { EMPTY, NO_TEXT, type Draft, type TextDraft } from './draft';
 
@@ -62,6 +62,8 @@ function contentDraft(content: PushContent): Partial<Draft> {
       : undefined,
     properties: propertiesInWords(properties) ? properties : undefined,
     qos: String(content.qos),
+    template: content.template,
+    variants: message.variants?.length ? message.variants : undefined,
   };
 }
 
@@ -89,6 +91,10 @@ function paceDraft({ perSecond, overMs, stages }: Plan): Partial<Draft> {
   };
 }
 
+export function labelsDraft({ [CAMPAIGN]: campaign = '', ...others }: Record<string, string>): Partial<Draft> {
+  return { campaign, labels: formatLabels(others) };
+}
+
 /** What a reminder inherits. Without the category, it would reach those who have opted out since. */
 export function reminderOf({ topic, category, labels, enough, options }: Status): Draft {
   const wake = options?.wake;
@@ -97,7 +103,7 @@ export function reminderOf({ topic, category, labels, enough, options }: Status)
     topic,
     category,
     enough,
-    labels: formatLabels(labels),
+    ...labelsDraft(labels),
     wake: options && !!wake,
     ...(wake && {
       wakeForm: wake.form,

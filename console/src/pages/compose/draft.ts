@@ -1,5 +1,5 @@
-import type { Plan, PushRequest, WakeForm, WakeOverrides } from '../../api/types';
-import { dependsOnStatus, usesTopic } from '../../lib/audience';
+import type { Plan, PushRequest, Variant, WakeForm, WakeOverrides } from '../../api/types';
+import { dependsOnStatus, namesUser, usesTopic } from '../../lib/audience';
 
 export interface StageDraft {
   upto: string;
@@ -28,7 +28,13 @@ export interface Draft {
   file?: { name: string; type: string; size: number; base64: string };
   /** MQTT properties that were copied from another push. */
   properties?: PushRequest['properties'];
+  /** The texts are filled from each terminal's tags. */
+  template: boolean;
+  /** Copied from another push. */
+  variants?: Variant[];
   category: string;
+  /** The value of the label `campaign`. */
+  campaign: string;
   labels: string;
   ttl: string;
   qos: string;
@@ -84,7 +90,9 @@ export const EMPTY: Draft = {
   topic: '',
   format: 'notification',
   texts: [NO_TEXT],
+  template: false,
   category: '',
+  campaign: '',
   labels: '',
   ttl: '',
   qos: '1',
@@ -132,9 +140,12 @@ export const isBlank = (draft: Draft): boolean => JSON.stringify(draft) === JSON
 
 export const hasPlan = ({ start, pace }: Draft): boolean => start !== 'now' || pace !== 'once';
 
+/** Whether the cluster selects the recipients when the push goes out, whatever the user chooses. */
+export const mustBeLate = ({ waitForDevice, audience }: Draft): boolean => waitForDevice || namesUser(audience);
+
 /** By default, a scheduled reminder is evaluated when it goes out, to spare those who open in the meantime. */
 export const isLate = (draft: Draft): boolean =>
-  hasPlan(draft) && (draft.waitForDevice || (draft.late ?? (draft.start !== 'now' && dependsOnStatus(draft.audience))));
+  hasPlan(draft) && (mustBeLate(draft) || (draft.late ?? (draft.start !== 'now' && dependsOnStatus(draft.audience))));
 
 /** What the app and its cluster can do. */
 export interface WakeSupport {

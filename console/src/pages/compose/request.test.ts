@@ -93,3 +93,18 @@ test('a template from before the platform fields can be sent', () => {
   const stored = JSON.parse('{"texts":[{"language":"","title":"Sale","body":"","link":"","image":"","data":""}]}');
   expect(requestOf(completed(stored)).notification?.title).toBe('Sale');
 });
+
+test('a campaign becomes a label, unless the labels already name one', () => {
+  expect(requestOf(draft({ campaign: ' a, b=c ', labels: 'team=shop' })).labels).toEqual({
+    campaign: 'a, b=c',
+    team: 'shop',
+  });
+  expect(requestOf(draft({ labels: 'campaign=typed' })).labels).toEqual({ campaign: 'typed' });
+  expect(() => requestOf(draft({ campaign: 'a', labels: 'campaign=b' }))).toThrow(/already named/);
+});
+
+test('a scheduled push to a user always has a late audience', () => {
+  const scheduled = { start: 'at', at: '2999-01-01T09:00', late: false } as const;
+  expect(requestOf(draft({ ...scheduled, audience: 'user:ada' })).lateAudience).toBe(true);
+  expect(requestOf(draft({ ...scheduled, audience: 'tag:a="b user:c"' })).lateAudience).toBe(false);
+});

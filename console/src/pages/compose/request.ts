@@ -3,7 +3,7 @@
 import type { Plan, PushNotification, PushRequest, PushText } from '../../api/types';
 import { withBareTags } from '../../lib/audience';
 import { parseDuration } from '../../lib/format';
-import { parseLabels } from '../../lib/labels';
+import { CAMPAIGN, parseLabels } from '../../lib/labels';
 import { languageName } from '../../lib/language';
 import { INTERRUPTIONS, isTextMap, NOTIFICATION_TOPIC } from '../../lib/notification';
 import { hasPlan, isLate, NO_TEXT, wakes, type Draft, type TextDraft, type WakeSupport } from './draft';
@@ -129,6 +129,7 @@ export function messageOf(draft: Draft, support: WakeSupport): PushRequest {
   return {
     topic: topicOf(draft),
     ...contentOf(draft),
+    ...(draft.template && { template: true }),
     qos: Number(draft.qos),
     priority: draft.urgent ? 'URGENT' : 'NORMAL',
     ...(ttlMs === 0 ? { nowOrNever: true } : ttlMs && { ttlMs: String(ttlMs) }),
@@ -140,6 +141,14 @@ export function messageOf(draft: Draft, support: WakeSupport): PushRequest {
 export const topicOf = ({ topic, format }: Draft): string =>
   topic.trim() || (format === 'notification' ? NOTIFICATION_TOPIC : '');
 
+function labelsOf(draft: Draft): Record<string, string> {
+  const labels = parseLabels(draft.labels);
+  const campaign = draft.campaign.trim();
+  if (campaign && CAMPAIGN in labels)
+    throw new Error('Labels: the campaign is already named in its own field. Remove one of the two.');
+  return campaign ? { [CAMPAIGN]: campaign, ...labels } : labels;
+}
+
 export function requestOf(draft: Draft, support: WakeSupport): PushRequest {
   const { ignoreOptOut, enough, waitForDevice, unlessOpened, unlessDisplayed, includeNative } = draft;
   return {
@@ -147,7 +156,8 @@ export function requestOf(draft: Draft, support: WakeSupport): PushRequest {
     audience: { expression: withBareTags(draft.audience.trim()) },
     lateAudience: isLate(draft),
     category: draft.category.trim(),
-    labels: parseLabels(draft.labels),
+    labels: labelsOf(draft),
+    variants: draft.variants,
     collapseKey: draft.collapseKey.trim(),
     ignoreOptOut,
     enough,

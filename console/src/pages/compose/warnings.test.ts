@@ -5,6 +5,8 @@ import { warningsOf } from './warnings';
 test.each<[PushRequest, RegExp]>([
   [{}, /^$/],
   [{ text: ' ', audience: { expression: 'all' } }, /is empty.*every terminal/],
+  [{ notification: { title: 'Hi {{name}}' } }, /Fill from tags/],
+  [{ text: 'Hi {{name}}', template: true }, /^$/],
   [{ texts: { es: { text: '' } } }, /empty in: Spanish/],
   [{ audience: { expression: 'not opened:1' }, release: { at: '2999-01-01T00:00:00Z' } }, /fixed now/],
   [{ release: { at: '2001-01-01T00:00:00Z' } }, /in the past/],

@@ -11,8 +11,14 @@ export function warningsOf(request: PushRequest, audience: string, couldWake = f
   const texts = byLanguage(request);
   const empty = texts.filter(([, text]) => isEmptyText(text)).map(([language]) => languageName(language));
   const expression = request.audience?.expression ?? '';
+  const hasBraces = texts.some(([, { notification, text }]) =>
+    /\{\{\s*\w/.test(JSON.stringify(notification) ?? text ?? ''),
+  );
   const warnings = [
     empty.length > 0 && (texts.length > 1 ? `The message is empty in: ${empty.join(', ')}.` : 'The message is empty.'),
+    hasBraces &&
+      !request.template &&
+      'The text has {{…}}, which is sent as it is. Choose “Fill from tags” to fill it in.',
     expression === 'all' && 'This push goes to every terminal of the app.',
     audience === '0' && !lateAudience && !request.waitForDevice && 'No terminal matches, so nobody will get the push.',
     couldWake &&
