@@ -70,6 +70,7 @@ const withZone = new Intl.DateTimeFormat('en-GB', {
   timeZoneName: 'short',
 });
 const timeOnly = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
+const dayOnly = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
 const utcDay = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeZone: 'UTC' });
 
 export const dateTime = (ms: Numeric) => dayAndTime.format(Number(ms));
@@ -78,6 +79,7 @@ export const clock = (ms: Numeric) => timeOnly.format(Number(ms));
 /** The time of day, with the date unless that is today. */
 export const moment = (ms: Numeric) =>
   new Date(Number(ms)).toDateString() === new Date(now()).toDateString() ? clock(ms) : dateTime(ms);
+export const localDay = (ms: number) => dayOnly.format(ms);
 export const day = (ms: Numeric) => utcDay.format(Number(ms));
 
 const UNITS: Record<string, number> = { ms: 1, s: SECOND, m: MINUTE, h: HOUR, d: DAY };

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import { moment } from '../lib/format';
+import { localDay, moment } from '../lib/format';
 import { useStore } from '../lib/store';
 import { isDark } from '../lib/theme';
 import { chartOptions, type ChartLook } from './chartOptions';
@@ -10,9 +10,11 @@ interface Props extends ChartLook {
   /** Milliseconds since the epoch. */
   times: number[];
   format: (value: number) => string;
+  /** Shows values only under the pointer, for a page that already has the last ones. */
+  omitsLast?: boolean;
 }
 
-export function Chart({ label, times, format, ...look }: Props) {
+export function Chart({ label, times, format, omitsLast, ...look }: Props) {
   const host = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   const [pointed, setPointed] = useState<number | null>(null);
@@ -35,7 +37,7 @@ export function Chart({ label, times, format, ...look }: Props) {
 
   useLayoutEffect(() => plot.current?.setData(data), [times]);
 
-  const index = Math.min(pointed ?? Infinity, times.length - 1);
+  const index = Math.min(pointed ?? (omitsLast ? -1 : Infinity), times.length - 1);
   return (
     <div class="chart">
       <div ref={host} class="plot" role="img" aria-label={label} />
@@ -44,11 +46,11 @@ export function Chart({ label, times, format, ...look }: Props) {
           const value = values[index];
           return (
             <span key={name} class={`key ${colour}`}>
-              {name} <b>{value == null ? '–' : format(value)}</b>
+              {name} {(index >= 0 || !omitsLast) && <b>{value == null ? '–' : format(value)}</b>}
             </span>
           );
         })}
-        {index >= 0 && <time>{moment(times[index]!)}</time>}
+        {index >= 0 && <time>{(look.daily ? localDay : moment)(times[index]!)}</time>}
       </p>
     </div>
   );

@@ -25,29 +25,38 @@ export const StateName = ({ state }: { state: string }) => <span class={`key ${s
 
 interface CountsProps {
   counts: Counts & { audience: string };
+  openRate?: string;
   chosen?: Outcome;
   onChoose: (outcome: Outcome) => void;
 }
 
-/** The legend of a bar; each entry leads to those who are in its state. */
-export function StateCounts({ counts, chosen, onChoose }: CountsProps) {
+/** The legend of a bar, and below it the counts that are no part of the bar. Each entry leads to its terminals. */
+export function StateCounts({ counts, openRate, chosen, onChoose }: CountsProps) {
+  function note(outcome: Outcome): string {
+    if (outcome === 'opened' && openRate) return `${openRate} open rate`;
+    const share = percent(amount(counts, outcome), counts.audience);
+    return STATES.some((state) => state === outcome) ? share : `${share} of all`;
+  }
+  const entry = (outcome: Outcome) => (
+    <button
+      key={outcome}
+      class={amount(counts, outcome) ? undefined : 'none'}
+      aria-pressed={outcome === chosen}
+      onClick={() => onChoose(outcome)}
+    >
+      <StateName state={outcome} /> <strong>{count(amount(counts, outcome))}</strong> <small>{note(outcome)}</small>
+    </button>
+  );
+  const extras = [...REPORTS, ...MARKS].filter((extra) => amount(counts, extra));
   return (
-    <div class="state-counts">
-      {[...STATES, ...[...REPORTS, ...MARKS].filter((extra) => amount(counts, extra))].map((outcome) => (
-        <button
-          key={outcome}
-          class={amount(counts, outcome) ? undefined : 'none'}
-          aria-pressed={outcome === chosen}
-          onClick={() => onChoose(outcome)}
-        >
-          <StateName state={outcome} /> <strong>{count(amount(counts, outcome))}</strong>{' '}
-          <small>
-            {REPORTS.some((report) => report === outcome)
-              ? 'reported'
-              : percent(amount(counts, outcome), counts.audience)}
-          </small>
-        </button>
-      ))}
-    </div>
+    <>
+      <div class="state-counts">{STATES.map(entry)}</div>
+      {extras.length > 0 && (
+        <>
+          <small class="divider">Of the same terminals, in any state</small>
+          <div class="state-counts">{extras.map(entry)}</div>
+        </>
+      )}
+    </>
   );
 }

@@ -15,6 +15,8 @@ export interface ChartLook {
   stepped?: boolean;
   /** The series are equals, so the first is not shaded. */
   unfilled?: boolean;
+  /** Each value is for one day, so no time of day is shown. */
+  daily?: boolean;
   /** Limits the distances between the ticks of the value axis. */
   steps?: keyof typeof STEPS;
 }
@@ -23,6 +25,8 @@ const STEPS = {
   binary: Array.from({ length: 50 }, (_, power) => 2 ** power),
   whole: Array.from({ length: 15 }, (_, power) => [1, 2, 5].map((digit) => digit * 10 ** power)).flat(),
 };
+
+const DAY_STEPS = [1, 2, 3, 7, 15, 30, 60, 90, 180].map((days) => days * DAY);
 
 /** A canvas knows no custom properties, so the browser is made to resolve them. */
 function resolve(element: HTMLElement, colour: string): string {
@@ -59,6 +63,7 @@ export function chartOptions(
         ...axis,
         size: 24,
         space: 80,
+        ...(look.daily && { incrs: DAY_STEPS }),
         grid: { show: false },
         values: (_, ticks, __, ___, step) => ticks.map((ms) => timeTick(ms, step)),
       },

@@ -22,7 +22,7 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
   );
   return (
     <Loaded from={explanation}>
-      {({ state, words, displayed, opened, wake, handedOver, language, awaitsAudience }) => (
+      {({ state, words, displayed, opened, wake, handedOver, language, variant, awaitsAudience }) => (
         <div class="explanation" role="group" aria-label="Explanation">
           <div class="row">
             {/^#\d+$/.test(terminal) ? <span class="id">{terminal}</span> : <TerminalLink id={terminal} />}
@@ -38,6 +38,7 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
             {wake && <StateName state={wake.mark} />}
             {handedOver && <StateName state="handed-over" />}
             {language && <Badge tone="plain">{languageName(language)} text</Badge>}
+            {variant && <Badge tone="plain">Variant {variant}</Badge>}
             {displayed && <Badge tone="plain">Displayed</Badge>}
             {opened && <Badge tone="plain">Opened</Badge>}
           </div>

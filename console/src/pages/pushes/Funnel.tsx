@@ -2,6 +2,7 @@ import { readFunnel } from '../../api/pushes';
 import type { FunnelRow } from '../../api/types';
 import { capitalised, count, percent, plural } from '../../lib/format';
 import { languageName } from '../../lib/language';
+import { USERS_LEVEL } from '../../lib/levels';
 import { usePoll } from '../../lib/poll';
 import { setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
@@ -19,7 +20,10 @@ const VIEWS = [
   ['user', 'Users'],
   ['language', 'Languages'],
   ['channel', 'Channels'],
+  ['variant', 'Variants'],
 ] as const;
+
+type View = (typeof VIEWS)[number][0];
 
 const CHANNELS: Record<string, string> = {
   mqtt: 'MQTT',
@@ -30,14 +34,29 @@ const CHANNELS: Record<string, string> = {
   none: 'Not reached',
 };
 
-const channelName = (name: string): string => CHANNELS[name] ?? capitalised(name);
+function rowName(by: View, name: string): string {
+  if (by === 'language') return languageName(name);
+  return by === 'channel' ? (CHANNELS[name] ?? capitalised(name)) : name;
+}
 
 export const openRateOf = ({ openRate }: FunnelRow): string => (openRate === undefined ? '–' : percent(openRate, 1));
 
-export function Funnel({ of }: { of: { push: string } | { label: string } }) {
-  const { app } = useSession();
+interface Props {
+  of: { push: string } | { label: string };
+  /** The view until the user chooses one. */
+  first?: View;
+}
+
+/** A push's page already has its totals by terminal, so they are shown only for a campaign. */
+export function Funnel({ of, first = 'terminal' }: Props) {
+  const { app, caller } = useSession();
   const { query } = useRoute();
-  const [by] = VIEWS.find(([view]) => view === query.by) ?? VIEWS[0];
+  const isCampaign = 'label' in of;
+  const views = VIEWS.filter(
+    ([view]) => (view !== 'terminal' || isCampaign) && (view !== 'variant' || caller.level >= USERS_LEVEL),
+  );
+  const by = views.find(([view]) => view === query.by)?.[0] ?? first;
+  const hasSteps = isCampaign || by === 'user';
   const funnel = usePoll((signal) => readFunnel({ app, ...of, by }, signal), [by], 3000);
   const { data } = funnel;
   const isKnown = data && (data.unknownAudiences === '0' || data.total.audience !== '0');
@@ -55,16 +74,16 @@ export function Funnel({ of }: { of: { push: string } | { label: string } }) {
               from={[...data.rows, { ...data.total, name: 'total' }]}
             />
           )}
-          <Segments label="Count by" options={VIEWS} value={by} onValue={(by) => setQuery({ by })} />
+          <Segments label="Count by" options={views} value={by} onValue={(by) => setQuery({ by })} />
         </>
       }
     >
       <Loaded from={funnel}>
-        {({ total, rows, unknownAudiences }) =>
+        {({ total, rows, unknownAudiences, purgedPushes }) =>
           isKnown ? (
             <>
-              <Steps total={total} unit={by === 'user' ? 'user' : 'terminal'} />
-              {total.sent !== '0' && (
+              {hasSteps && <Steps total={total} unit={by === 'user' ? 'user' : 'terminal'} />}
+              {hasSteps && total.sent !== '0' && (
                 <p class="muted">
                   Sent without an acknowledgement: {count(total.sent)}. Native addresses and QoS 0 never give one.
                 </p>
@@ -74,7 +93,14 @@ export function Funnel({ of }: { of: { push: string } | { label: string } }) {
                   Not counted: {plural(unknownAudiences, 'push', 'pushes')} whose audience is not known yet.
                 </p>
               )}
-              {rows.length > 0 && <Rows rows={rows} by={by} />}
+              {purgedPushes !== '0' && (
+                <p class="muted">
+                  {by === 'user'
+                    ? `Not counted: ${plural(purgedPushes, 'push', 'pushes')} of which only the totals are left.`
+                    : `Includes the totals of ${plural(purgedPushes, 'push', 'pushes')} no longer stored, in which a terminal counts once for each push.`}
+                </p>
+              )}
+              {by !== 'terminal' && by !== 'user' && <Rows rows={rows} by={by} />}
             </>
           ) : (
             <Empty>The audience is unknown until the first push goes out.</Empty>
@@ -107,22 +133,23 @@ function Steps({ total, unit }: { total: FunnelRow; unit: string }) {
   );
 }
 
-const Rows = ({ rows, by }: { rows: FunnelRow[]; by: string }) => (
+const Rows = ({ rows, by }: { rows: FunnelRow[]; by: View }) => (
   <Table
     label={`Funnel by ${by}`}
     rows={rows}
     rowKey={({ name }) => name}
-    empty=""
+    empty={by === 'variant' ? 'No terminal was given a variant.' : 'The audience is empty.'}
     columns={[
       {
         head: capitalised(by),
         class: 'unbroken',
-        cell: ({ name }) => (by === 'language' ? languageName(name) : channelName(name)),
+        cell: ({ name }) => rowName(by, name),
       },
 
       { head: 'States', class: 'bar wide', cell: (row) => <StateBar counts={row} /> },
       { head: 'Audience', class: 'number', cell: ({ audience }) => count(audience) },
       { head: 'Delivered', class: 'number', cell: ({ delivered }) => count(delivered) },
+      rows.some(({ sent }) => sent !== '0') && { head: 'Sent', class: 'number wide', cell: ({ sent }) => count(sent) },
       { head: 'Displayed', class: 'number wide', cell: ({ displayed }) => count(displayed) },
       { head: 'Opened', class: 'number wide', cell: ({ opened }) => count(opened) },
       { head: 'Open rate', class: 'number', cell: openRateOf },

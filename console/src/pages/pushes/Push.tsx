@@ -1,11 +1,11 @@
 import { useEffect, useRef } from 'preact/hooks';
-import { lastSent, pushStatus } from '../../api/pushes';
+import { lastSent, pushStatus, readFunnel } from '../../api/pushes';
 import type { Status } from '../../api/types';
 import { count, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
-import { amount, isUnreleased, OUTCOMES_AND_MARKS, type Outcome } from '../../lib/states';
+import { amount, OUTCOMES_AND_MARKS, type Outcome } from '../../lib/states';
 import { useStore } from '../../lib/store';
 import { visible } from '../../lib/text';
 import { Card } from '../../ui/Card';
@@ -15,9 +15,9 @@ import { Loaded, Warnings } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { StateBar, StateCounts } from '../../ui/StateBar';
 import { Breakdown } from './Breakdown';
-import { Content } from './Content';
-import { Funnel } from './Funnel';
-import { Phase, senderOf } from './parts';
+import { Content, useContent } from './Content';
+import { Funnel, openRateOf } from './Funnel';
+import { Phase } from './parts';
 import { PushActions } from './PushActions';
 import { Receipts } from './Receipts';
 import { Release } from './Release';
@@ -27,10 +27,20 @@ import { Targets } from './Targets';
 /** Those who lack a push are shown first. */
 const BY_INTEREST: Outcome[] = ['pending', 'dropped', 'expired', 'cancelled', 'collapsed', 'delivered', 'sent'];
 
+const HEADING_CHARS_MAX = 80;
+
+function shortened(title: string): string {
+  const chars = [...title];
+  return chars.length > HEADING_CHARS_MAX ? `${chars.slice(0, HEADING_CHARS_MAX).join('')}…` : title;
+}
+
 export function Push({ id }: { id: string }) {
   const { app, may } = useSession();
   const { query } = useRoute();
   const status = usePoll((signal) => pushStatus(app, id, signal), [], 1000);
+  const content = useContent(id);
+  const message = content.data?.message;
+  const heading = shortened(message?.notification?.title?.trim() ?? '');
   const sent = useStore(lastSent);
   const waveOf = status.data?.waveOf ?? '0';
   const own = waveOf === '0' ? id : waveOf;
@@ -41,14 +51,14 @@ export function Push({ id }: { id: string }) {
 
   return (
     <Page
-      title={`Push ${id}`}
+      title={heading || `Push ${id}`}
       parent={['Pushes', 'pushes']}
       badge={data && <Phase status={data} />}
       lead={
         data && (
           <>
+            {heading && `Push ${id} · `}
             <Literal text={data.topic} /> · accepted <Time ms={data.acceptedAtMs} />
-            {senderOf(data) && ` from ${senderOf(data)}`}
           </>
         )
       }
@@ -56,35 +66,35 @@ export function Push({ id }: { id: string }) {
     >
       {sent.push === id && <Warnings texts={sent.warnings} />}
       <Loaded from={{ ...status, data }}>
-        {(status) => {
-          const message = (
+        {(status) => (
+          <>
+            <Release status={status} />
+            {may.seePayloads && <Content from={content} />}
+            {!status.audienceUnknown && <Outcomes status={status} hasVariants={!!message?.variants?.length} />}
             <div class="columns">
-              {may.seePayloads && <Content push={id} />}
               <Sending status={status} />
+              {!status.audienceUnknown && <Receipts status={status} />}
             </div>
-          );
-          // Until a push goes out, what it says matters more than who has it.
-          const isAhead = isUnreleased(status) || status.audienceUnknown;
-          return (
-            <>
-              <Release status={status} />
-              {isAhead && message}
-              {!status.audienceUnknown && <Outcomes status={status} />}
-              {!isAhead && message}
-            </>
-          );
-        }}
+          </>
+        )}
       </Loaded>
     </Page>
   );
 }
 
-function Outcomes({ status }: { status: Status }) {
+function Outcomes({ status, hasVariants }: { status: Status; hasVariants: boolean }) {
+  const { app } = useSession();
   const { query } = useRoute();
   // The state that is shown stays while anybody is in it.
   const shown = useRef<Outcome>('pending');
   if (!amount(status, shown.current)) shown.current = BY_INTEREST.find((state) => amount(status, state)) ?? 'pending';
   const chosen = OUTCOMES_AND_MARKS.find((outcome) => outcome === query.state) ?? shown.current;
+  const isOpened = status.opened !== '0';
+  const openRate = usePoll(
+    async (signal) => (isOpened ? openRateOf((await readFunnel({ app, push: status.push }, signal)).total) : undefined),
+    [isOpened],
+    3000,
+  ).data;
   const clicks = Object.entries(status.clicked).sort();
 
   return (
@@ -93,6 +103,7 @@ function Outcomes({ status }: { status: Status }) {
         <StateBar counts={status} large />
         <StateCounts
           counts={{ ...status, ...status.wake, 'handed-over': status.fallback?.handedOver }}
+          openRate={openRate}
           chosen={chosen}
           onChoose={(state) => setQuery({ state, terminal: '' })}
         />
@@ -101,13 +112,12 @@ function Outcomes({ status }: { status: Status }) {
         <Targets status={status} state={chosen} />
         <Breakdown status={status} />
       </div>
-      <Funnel of={{ push: status.push }} />
+      <Funnel of={{ push: status.push }} first={hasVariants ? 'variant' : 'channel'} />
       {clicks.length > 0 && (
         <Card title="Clicks by button">
           <Facts of={Object.fromEntries(clicks.map(([button, n]) => [visible(button), count(n)]))} />
         </Card>
       )}
-      <Receipts status={status} />
     </>
   );
 }

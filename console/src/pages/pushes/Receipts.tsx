@@ -57,6 +57,7 @@ export function Receipts({ status: { push, acceptedAtMs } }: { status: Status })
                   format={count}
                   tick={compact}
                   stepped
+                  omitsLast
                 />
               ) : (
                 <Empty>No receipts to show.</Empty>

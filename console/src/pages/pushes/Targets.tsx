@@ -14,6 +14,11 @@ import { Empty, Loaded } from '../../ui/Notice';
 import { Pager, usePages } from '../../ui/Pager';
 import { Explanation } from './Explanation';
 
+const REASONS: Record<string, string> = {
+  capped: 'over a frequency cap',
+  'held-out': 'held out by a variant',
+};
+
 export function Targets({ status, state }: { status: Status; state: Outcome }) {
   const { app } = useSession();
   const { terminal } = useRoute().query;
@@ -54,7 +59,8 @@ export function Targets({ status, state }: { status: Status; state: Outcome }) {
     >
       <p class="muted">
         {MEANING[state]}{' '}
-        {reasons.length > 0 && `${capitalised(reasons.map(([reason, n]) => `${reason}: ${count(n)}`).join(', '))}. `}
+        {reasons.length > 0 &&
+          `${capitalised(reasons.map(([reason, n]) => `${REASONS[reason] ?? reason}: ${count(n)}`).join(', '))}. `}
         Select a terminal for an explanation.
       </p>
       <Loaded from={list}>
