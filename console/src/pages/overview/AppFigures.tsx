@@ -5,7 +5,7 @@ import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
 import { Loaded } from '../../ui/Notice';
 
-/** For a token of one app, which may not see the traffic of all. */
+/** What a cluster can say about an app below the level of `SenderFigures`. */
 export function AppFigures() {
   const { app } = useSession();
   const usage = usePoll(

@@ -1,7 +1,9 @@
 import type { ComponentChildren } from 'preact';
-import { href } from '../../lib/router';
+import { USERS_LEVEL } from '../../lib/levels';
+import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
+import { Segments } from '../../ui/Field';
 import { Failure } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { SpanChoice } from '../charts/history';
@@ -10,24 +12,49 @@ import { useCluster } from '../cluster/nodes';
 import { PushList } from '../pushes/PushList';
 import { AppFigures } from './AppFigures';
 import { Nodes } from './Nodes';
+import { SenderFigures } from './SenderFigures';
 import { Traffic } from './Traffic';
 
+const VIEWS = [
+  ['app', 'This app'],
+  ['cluster', 'Cluster'],
+] as const;
+
 export function Overview() {
-  const { app, may } = useSession();
+  const { app, caller, may } = useSession();
+  const { query } = useRoute();
+  const usual = may.push && !may.administer ? 'app' : 'cluster';
+  const view = may.seeCluster ? (VIEWS.find(([name]) => name === query.view)?.[0] ?? usual) : 'app';
+  const cluster = view === 'cluster';
   const latest = (
     <Card title={`Latest pushes of ${app}`} aside={<a href={href(['pushes'])}>All pushes</a>}>
-      <PushList filter={{}} size={may.seeCluster ? 4 : 10} brief empty="Nothing has been pushed yet." />
+      <PushList filter={{}} size={cluster ? 4 : 10} brief empty="Nothing has been pushed yet." />
     </Card>
   );
 
-  if (!may.seeCluster)
-    return (
-      <Page title="Overview" lead={`Live figures for the app ${app}.`}>
-        <AppFigures />
-        {latest}
-      </Page>
-    );
-  return <OfCluster latest={latest} />;
+  return (
+    <Page
+      title="Overview"
+      lead={cluster ? 'Live figures for all apps on all nodes.' : `Figures for the app ${app}.`}
+      actions={
+        <>
+          {cluster && <SpanChoice />}
+          {may.seeCluster && (
+            <Segments label="Figures of" options={VIEWS} value={view} onValue={(view) => setQuery({ view })} />
+          )}
+        </>
+      }
+    >
+      {cluster ? (
+        <OfCluster latest={latest} />
+      ) : (
+        <>
+          {caller.level >= USERS_LEVEL ? <SenderFigures /> : <AppFigures />}
+          {latest}
+        </>
+      )}
+    </Page>
+  );
 }
 
 const NO_LEADER = new Error(
@@ -37,7 +64,7 @@ const NO_LEADER = new Error(
 function OfCluster({ latest }: { latest: ComponentChildren }) {
   const cluster = useCluster();
   return (
-    <Page title="Overview" lead="Live figures for all apps on all nodes." actions={<SpanChoice />}>
+    <>
       {cluster.data && !cluster.data.leader && <Failure error={NO_LEADER} />}
       <UrgentFindings />
       <Traffic />
@@ -45,6 +72,6 @@ function OfCluster({ latest }: { latest: ComponentChildren }) {
         {latest}
         <Nodes from={cluster} />
       </div>
-    </Page>
+    </>
   );
 }
