@@ -44,16 +44,16 @@ export const nullIf = (reason: string) => (error: unknown) => {
 };
 
 /**
- * What a call answers that has a terminal's id in its path, if `field` of the answer is that id.
+ * What a call answers that has a terminal's id or a user's name in its path, if `field` of the answer repeats it.
  * Browsers resolve dots there however they are escaped, and a proxy may make `tv` of `/tv`.
  */
 export async function answerOf<T>(id: string, field: keyof Answer<T>, call: () => Promise<{ data?: T }>) {
-  if (id === '.' || id === '..')
-    throw new Error(`A browser cannot request the terminal id "${id}". Use the command line.`);
+  const what = field === 'user' ? 'user' : 'terminal';
+  if (id === '.' || id === '..') throw new Error(`A browser cannot request the ${what} "${id}". Use the command line.`);
   const data = await answer(call()).catch(nullIf('PATH_NOT_FOUND'));
   if (!data || data[field] !== id)
     throw new Error(
-      `The response is not for the terminal "${id}": a proxy rewrites paths. Configure it to forward them unchanged.`,
+      `The response is not for the ${what} "${id}": a proxy rewrites paths. Configure it to forward them unchanged.`,
     );
   return data;
 }

@@ -25,5 +25,15 @@ export function addressInWords({ service, state, sandbox, native, muted }: Addre
   };
 }
 
+/** Whether a push can wake a terminal with this address, and through what or why not. */
+export function wakeability(address?: Address): { canWake: boolean; detail: string } {
+  if (!address) return { canWake: false, detail: 'No wake address' };
+  const service = SERVICES[address.service as Service] ?? address.service;
+  if (address.muted) return { canWake: false, detail: 'No permission to notify' };
+  if (address.state === 'no-service') return { canWake: false, detail: `${service} is not set up` };
+  if (address.state === 'suspended') return { canWake: false, detail: `${service} rejected the address` };
+  return { canWake: true, detail: service };
+}
+
 export const pausesInWords = (account?: WakeService): string[] =>
   account?.pauses.map(({ destination, untilMs }) => `${destination} gets no wakes until ${dateTime(untilMs)}.`) ?? [];

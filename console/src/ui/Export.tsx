@@ -1,7 +1,8 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { allPages, type ReadPage } from '../api/pages';
 import { csvHeadings, csvRows, type CsvColumn } from '../lib/csv';
-import { count, MINUTE, plural } from '../lib/format';
+import { download } from '../lib/download';
+import { count, plural } from '../lib/format';
 import { useTask } from '../lib/hooks';
 import { useSession } from '../lib/session';
 import { Icon } from './Icon';
@@ -18,14 +19,6 @@ interface Props<Row> {
   /** All rows, or how to read them. */
   from: Row[] | ReadPage<Row>;
   look?: 'small';
-}
-
-function download(name: string, parts: Blob[]): void {
-  const link = document.createElement('a');
-  link.href = URL.createObjectURL(new Blob(parts, { type: 'text/csv' }));
-  link.download = name;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), MINUTE);
 }
 
 /** A button that saves all pages of a list as CSV. It never saves a part, which would look complete. */
@@ -46,7 +39,7 @@ export function Export<Row>({ name, columns, from, look }: Props<Row>) {
       parts.push(new Blob([csvRows(columns, rows)]));
       setProgress(total);
     }
-    download(`${app}-${name.replaceAll(' ', '-')}.csv`, parts);
+    download(`${app}-${name.replaceAll(' ', '-')}.csv`, new Blob(parts, { type: 'text/csv' }));
     toast(`Exported ${plural(total, 'row')}.`);
   }
 

@@ -56,7 +56,7 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
     // A search may look at many pushes.
     Object.values(filter).some(Boolean) ? 5000 : 2000,
   );
-  const { terminal } = filter;
+  const { terminal, user } = filter;
 
   return (
     <>
@@ -74,11 +74,16 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
             columns={[
               !brief && { head: 'Id', class: 'tight muted roomy', cell: ({ status }) => status.push },
               { head: 'Message', cell: (push) => <Summary push={push} terminal={terminal} brief={brief} /> },
-              terminal
+              terminal || user
                 ? {
-                    head: 'For this terminal',
+                    head: terminal ? 'For this terminal' : 'For this user',
                     class: 'tight',
-                    cell: ({ state }) => <StateName state={state.toLowerCase()} />,
+                    cell: ({ state, status }) =>
+                      state === 'TARGET_STATE_UNSPECIFIED' ? (
+                        <Phase status={status} />
+                      ) : (
+                        <StateName state={state.toLowerCase()} />
+                      ),
                   }
                 : !brief && {
                     head: 'Phase',
@@ -102,12 +107,13 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
                     <StateBar counts={status} />
                   ),
               },
-              !terminal && {
-                head: 'Reached',
-                class: brief ? 'number' : 'number wide',
-                cell: ({ status }) =>
-                  status.audience === '0' || isUnreleased(status) ? '–' : <Reached status={status} />,
-              },
+              !terminal &&
+                !user && {
+                  head: 'Reached',
+                  class: brief ? 'number' : 'number wide',
+                  cell: ({ status }) =>
+                    status.audience === '0' || isUnreleased(status) ? '–' : <Reached status={status} />,
+                },
               !brief && { head: 'Audience', class: 'number wide', cell: ({ status }) => sizeOf(status) },
               brief
                 ? {

@@ -13,7 +13,9 @@ export const Presence = ({ online }: { online: boolean }) => (
 export const lastSeen = ({ online, lastSeenMs }: Terminal) =>
   online ? 'Now' : lastSeenMs === '0' ? 'Over 90 days ago' : day(lastSeenMs);
 
-export const tagsOf = ({ tags, tagLists }: Terminal) =>
+type Tagged = Pick<Terminal, 'tags' | 'tagLists'>;
+
+export const tagsOf = ({ tags, tagLists }: Tagged) =>
   [
     ...Object.entries(tags),
     ...Object.entries(tagLists).flatMap(([key, { values }]) => values.map((value) => [key, value] as const)),
@@ -44,7 +46,7 @@ export function profileOf({ language, timeZone, quietHours, optedOut, optedOutCa
   };
 }
 
-export function Tags({ terminal, most = Infinity }: { terminal: Terminal; most?: number }) {
+export function Tags({ terminal, most = Infinity }: { terminal: Tagged; most?: number }) {
   const tags = tagsOf(terminal);
   return (
     <span class="chips">
