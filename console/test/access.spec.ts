@@ -52,6 +52,7 @@ for (const { scope, app, sections, actions } of [
     actions: [
       'Opt out',
       'Opt in',
+      'Erase',
       'Disconnect',
       'Issue credential',
       'Log out user',

@@ -32,6 +32,10 @@ test('every page fits 320 px, and meets WCAG 2.2 AA at 390 and 1440 px', async (
   }
 
   await visit(page, 'compose?to=all&topic=t', 'Compose');
+  await button(page, 'Pick conditions').click();
+  await field(page, 'Subject').selectOption('Tag');
+  await field(page, 'Tag key').fill('note');
+  await field(page, 'Value').fill(MARKUP);
   await field(page, 'In stages').check();
   await field(page, 'Title').fill(MARKUP);
   await page.getByText('Buttons, badge and sound').click();

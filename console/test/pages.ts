@@ -4,6 +4,7 @@ export const pagesOf = (push: string) =>
     app: [
       ['', 'Overview'],
       ['pushes', 'Pushes'],
+      ['?view=app', 'Overview'],
       [`pushes/${push}?terminal=old-10`, `Push ${push}`],
       ['campaigns', 'Campaigns'],
       ['campaigns/for=all?by=channel', 'for=all'],

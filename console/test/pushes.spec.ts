@@ -28,7 +28,8 @@ test('a push is composed, delivered, explained and recalled', async ({ page, fle
   await expect(bar(page, '30 delivered, 30 pending')).toBeVisible();
   expect(fleet.got('news/<b>today').map(({ payload }) => String(payload))).toEqual(Array(31).fill(payload));
   await expect(field(page, 'Content')).toHaveText(payload);
-  await expect(card(page, 'Receipts over time').first()).toContainText('Delivered 30');
+  await expect(card(page, 'Receipts over time').locator('.key')).toHaveText(['Delivered']);
+  await expect(page.getByRole('main').getByText(/^Delivered 30/)).toHaveCount(1);
   await expect(card(page, 'Not reached, by tag').getByRole('row', { name: 'fw=1.2' })).toContainText(
     /Stands out.*30 of 30/,
   );

@@ -125,7 +125,7 @@ test('a recall can wake, and APNs can have a second key', async ({ page, shop })
   await expect(card(page, 'Apple (APNs)')).toContainText('KLMNOPQRST');
 
   const push = await shop.push('Wrong headline');
-  await visit(page, `pushes/${push}`, `Push ${push}`);
+  await visit(page, `pushes/${push}`, 'Wrong headline');
   await button(page, 'Recall').click();
   await page.getByLabel('Also wake sleeping phones').check();
   await confirm(page, 'Recall');
