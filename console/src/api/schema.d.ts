@@ -70,7 +70,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** @description Returns one page of what is stored about a user. Also needs the scopes `read` and `push`. Needs level 9. */
+        /** @description Returns one page of what is stored about a user. Needs level 9. */
         post: operations["Terminals_ExportUser"];
         delete?: never;
         options?: never;
@@ -2860,6 +2860,7 @@ export interface components {
             /** @description As in `PushResponse`. */
             warnings?: string[];
         };
+        /** @description What an erasure has done. */
         EraseUserResponse: {
             /**
              * Format: uint64
@@ -4359,6 +4360,7 @@ export interface components {
         Or: {
             members?: components["schemas"]["Audience"][];
         };
+        /** @description An app's users, devices and daily counts. */
         OverviewResponse: {
             /** @description Every day, oldest first. */
             days?: components["schemas"]["DayCounts"][];
@@ -4369,7 +4371,7 @@ export interface components {
             devices?: string;
             /**
              * Format: uint64
-             * @description The terminals that are connected or have a wake address.
+             * @description The terminals that are connected, or have a wake address at a service where the app has an account.
              */
             reachable?: string;
             /** @description Those terminals by channel: `mqtt`, `webpush`, `fcm`, `apns` and `webhook`. One can be in `mqtt` and another. */

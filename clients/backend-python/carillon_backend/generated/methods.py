@@ -1200,7 +1200,7 @@ class Api:
         return cast(types.EraseUserResponse, self._call("Terminals_EraseUser", request))
 
     def terminals_export_user(self, **request: Unpack[types.TerminalsExportUser]) -> types.UserExport:
-        """Returns one page of what is stored about a user. Also needs the scopes `read` and `push`. Needs level 9."""
+        """Returns one page of what is stored about a user. Needs level 9."""
         return cast(types.UserExport, self._call("Terminals_ExportUser", request))
 
     def terminals_get(self, **request: Unpack[types.TerminalsGet]) -> types.Terminal:

@@ -408,6 +408,8 @@ class DryRunResponse(TypedDict):
 
 
 class EraseUserResponse(TypedDict):
+    """What an erasure has done."""
+
     deleted_devices: int
     """The number of terminals that were deleted."""
     has_opt_outs: bool
@@ -992,12 +994,14 @@ class OptOutResponse(TypedDict):
 
 
 class OverviewResponse(TypedDict):
+    """An app's users, devices and daily counts."""
+
     days: list[DayCounts]
     """Every day, oldest first."""
     devices: int
     """The registered terminals."""
     reachable: int
-    """The terminals that are connected or have a wake address."""
+    """The terminals that are connected, or have a wake address at a service where the app has an account."""
     reachable_by_channel: dict[str, int]
     """Those terminals by channel: `mqtt`, `webpush`, `fcm`, `apns` and `webhook`. One can be in `mqtt` and another."""
     users: int

@@ -842,6 +842,7 @@ export interface components {
       /** @description As in `PushResponse`. */
       warnings: string[];
     };
+    /** @description What an erasure has done. */
     EraseUserResponse: {
       /** @description The number of terminals that were deleted. */
       deletedDevices: number;
@@ -1798,12 +1799,13 @@ export interface components {
     Or: {
       members?: components['schemas']['Audience'][];
     };
+    /** @description An app's users, devices and daily counts. */
     OverviewResponse: {
       /** @description Every day, oldest first. */
       days: components['schemas']['DayCounts'][];
       /** @description The registered terminals. */
       devices: number;
-      /** @description The terminals that are connected or have a wake address. */
+      /** @description The terminals that are connected, or have a wake address at a service where the app has an account. */
       reachable: number;
       /** @description Those terminals by channel: `mqtt`, `webpush`, `fcm`, `apns` and `webhook`. One can be in `mqtt` and another. */
       reachableByChannel: {
