@@ -3,25 +3,13 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{PushId, command::Translation};
+use crate::PushId;
+pub use crate::command::Variant;
 
 /// The most variants of a push.
 pub const VARIANTS_MAX: usize = 10;
 /// The most texts of a push beside its own, in all variants and languages.
 pub const ALL_TEXTS_MAX: usize = 255;
-
-/// One variant of a new push.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Variant {
-    /// Distinct within the push.
-    pub name: String,
-    /// Its part of the users. The parts of a push add up to 100.
-    pub percent: u8,
-    /// Whether its users get nothing.
-    pub is_holdout: bool,
-    /// Its default text, with an empty language, and then its translations. If empty, the push's own texts apply.
-    pub texts: Vec<Translation>,
-}
 
 /// One variant of a stored push.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

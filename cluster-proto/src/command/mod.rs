@@ -33,7 +33,7 @@ pub use self::{
     localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},
     push::{
         AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, ResolvedAudience,
-        ResolvedLate, Stage,
+        ResolvedLate, Stage, Variant,
     },
     session::{Holder, OpenSession},
 };

@@ -74,7 +74,7 @@ pub enum AcceptOption {
     /// Changes the requests of a push that wakes.
     WakeOverrides(crate::wake::Overrides),
     /// Splits the users among variants. Only for [`crate::PushKind::Identity`].
-    Variants(Vec<crate::variant::Variant>),
+    Variants(Vec<Variant>),
     /// The message [is a template](crate::Message::is_template). The push has waves, because edges pass a bundle's messages
     /// on without decoding them.
     Template,
@@ -118,6 +118,19 @@ impl ResolvedAudience {
     pub fn size(&self) -> usize {
         [&self.personal, &self.others, &self.marked].iter().map(|set| set.serialized_size()).sum()
     }
+}
+
+/// One variant of a new push.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Variant {
+    /// Distinct within the push.
+    pub name: String,
+    /// Its part of the users. The parts of a push add up to 100.
+    pub percent: u8,
+    /// Whether its users get nothing.
+    pub is_holdout: bool,
+    /// Its default text, with an empty language, and then its translations. If empty, the push's own texts apply.
+    pub texts: Vec<super::Translation>,
 }
 
 impl AcceptOption {

@@ -10,6 +10,7 @@
 //! - `gate`: stores each app's budget and pause.
 //! - `waiting`: describes what waits in the stream.
 
+mod candidates;
 pub(super) mod due;
 mod gate;
 pub(super) mod held;

@@ -11,7 +11,7 @@ use cluster_proto::{
     fallback::{DeadlineRow, FallbackRow, LostTerminalsRow, OUTAGE_WAIT_MAX_MS},
 };
 
-use super::{gate, stream, users::Users};
+use super::{candidates, gate, users::Users};
 use crate::{
     Applied,
     push::sets::PushSets,
@@ -78,12 +78,12 @@ pub(super) fn postpone(
     if wait_ms == 0 || waits >= WAITS_MAX {
         return Ok(());
     }
-    let candidates = stream::union(by_state);
+    let candidates = candidates::union(by_state);
     let affected =
         affected_after(txn, users.with_devices(&candidates).into(), due_ms.saturating_sub(wait_ms))?;
     let later =
         (&users.concerned(&candidates, &affected.terminals.bitmap()), affected.at_ms.saturating_add(wait_ms));
-    if let Some(ordinal) = stream::postpone(txn, push, (deadline, row), by_state, later) {
+    if let Some(ordinal) = candidates::postpone(txn, push, (deadline, row), by_state, later) {
         txn.put(keys::outage_waits(push.id, ordinal), &(waits + 1));
     }
     Ok(())

@@ -12,7 +12,7 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{stream, users::Users};
+use super::{candidates, users::Users};
 use crate::{
     push::{sets::PushSets, wake_sets::WakeSet},
     storage::{error::StoreError, txn::Txn},
@@ -64,8 +64,13 @@ pub(super) fn postpone(
     let is_overdue = released_ms.saturating_add(row.options.after_ms + OTHER_DEVICES_MAX_MS) <= txn.now_ms();
     let with_others = if is_overdue { &nobody } else { users };
     let clock = |zone: &str| local_minutes.get(zone).copied();
-    let mut groups =
-        quiet::by_minutes_left(txn, app, &with_others.with_devices(&stream::union(by_state)), wait, clock)?;
+    let mut groups = quiet::by_minutes_left(
+        txn,
+        app,
+        &with_others.with_devices(&candidates::union(by_state)),
+        wait,
+        clock,
+    )?;
     for (no, Profile { time_zone, quiet_hours, .. }) in users.named_profiles(txn, push)? {
         let defaults = profile::defaults(txn, app)?;
         let Some(hours) = quiet_hours.or(defaults.quiet_hours).filter(|hours| !hours.is_off()) else {
@@ -79,9 +84,9 @@ pub(super) fn postpone(
         }
     }
     for (minutes, devices) in groups {
-        let candidates = with_others.concerned(&stream::union(by_state), &devices);
+        let candidates = with_others.concerned(&candidates::union(by_state), &devices);
         let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
-        stream::postpone(txn, push, (deadline, row), by_state, (&candidates, due_ms));
+        candidates::postpone(txn, push, (deadline, row), by_state, (&candidates, due_ms));
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
+    candidates::union,
     gate,
     selection::{Selection, is_called_off},
     users::{self, Addressee},
@@ -218,28 +219,6 @@ pub(super) fn rest(batch: &HandOverRow, place: StreamCursor) -> RoaringBitmap {
     let mut all = union(&batch.by_state).into_bitmap();
     all.remove_range(..place.skip() as u32);
     all
-}
-
-pub(super) fn union(by_state: &[(u8, TerminalSet)]) -> TerminalSet {
-    by_state.iter().fold(TerminalSet::new(), |all, (_, set)| all | set)
-}
-
-pub(super) fn remove(by_state: &mut Vec<(u8, TerminalSet)>, terminals: &TerminalSet) {
-    by_state.iter_mut().for_each(|(_, set)| *set -= terminals);
-    by_state.retain(|(_, set)| !set.is_empty());
-}
-
-/// Moves some terminals, if there are any, from `by_state` to a later deadline, and returns its ordinal. The caller writes
-/// `row`.
-pub(super) fn postpone(
-    txn: &mut Txn<'_>,
-    push: &PushSets,
-    (deadline, row): (&DeadlineRow, &mut FallbackRow),
-    by_state: &mut Vec<(u8, TerminalSet)>,
-    (terminals, due_ms): (&TerminalSet, u64),
-) -> Option<u32> {
-    remove(by_state, terminals);
-    (!terminals.is_empty()).then(|| deadlines::postpone(txn, push, deadline, row, (terminals, due_ms)))
 }
 
 /// Marks terminals as handed over, and adds them to the stream. The caller writes `row`.

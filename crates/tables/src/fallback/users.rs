@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{names, selection::Selection, stream};
+use super::{candidates, names, selection::Selection};
 use crate::{
     push::{
         by_user::ByUser, deadlines::AFTER_RELEASE, enough, local_time, recipients::Recipients,
@@ -76,7 +76,7 @@ impl Users {
     ) -> Result<Self, StoreError> {
         let push = selection.push;
         let mut candidates = Vec::new();
-        for no in stream::union(by_state).iter() {
+        for no in candidates::union(by_state).iter() {
             let alias =
                 read::<TerminalRow>(tables, &keys::terminal(no))?.and_then(|row| row.attributes.alias);
             candidates.extend(alias.map(|alias| (no.0, alias)));
@@ -101,7 +101,7 @@ impl Users {
         users.0.retain(|_, user| !user.candidates.is_empty());
         let kept = users.0.values().map(|user| &user.candidates).union();
         by_state.push((WITHOUT_DEVICE.code(), (named & &kept).into()));
-        stream::remove(by_state, &(all - kept).into());
+        candidates::remove(by_state, &(all - kept).into());
         Ok(users)
     }
 
@@ -199,13 +199,13 @@ impl Users {
         if is_running && push.awaits_audience(txn)? {
             late |= self.0.values().map(|user| &user.devices).union();
         }
-        let mut candidates = stream::union(by_state).into_bitmap();
+        let mut candidates = candidates::union(by_state).into_bitmap();
         let mut later = self.concerned(&candidates.clone().into(), &late);
         if push.is_held() {
             later |= &names::split_off(&mut candidates).into();
         }
         let after_release = DeadlineRow { slice: AFTER_RELEASE, ..*deadline };
-        stream::postpone(txn, push, (&after_release, row), by_state, (&later, due_ms));
+        candidates::postpone(txn, push, (&after_release, row), by_state, (&later, due_ms));
 
         let Some((local, _)) = local_time::of(txn, push)? else { return Ok(()) };
         let mut by_time = BTreeMap::<u64, TerminalSet>::new();
@@ -216,7 +216,7 @@ impl Users {
             by_time.entry(zone_ms.saturating_add(after_ms)).or_default().insert(TerminalNo(no));
         }
         for (due_ms, names) in by_time.range(now_ms + 1..) {
-            stream::postpone(txn, push, (deadline, row), by_state, (names, *due_ms));
+            candidates::postpone(txn, push, (deadline, row), by_state, (names, *due_ms));
         }
         Ok(())
     }
@@ -234,7 +234,7 @@ impl Users {
         if self.0.is_empty() {
             return Ok(());
         }
-        let left = stream::union(by_state).into_bitmap();
+        let left = candidates::union(by_state).into_bitmap();
         let (mut surplus, mut numbers, mut named) = (RoaringBitmap::new(), RoaringBitmap::new(), Vec::new());
         for (alias, mut user) in self.0 {
             let Some(first) = (&user.candidates & &left).min() else { continue };
@@ -253,7 +253,7 @@ impl Users {
         numbers.remove(users::column::NO_USER);
         WakeSet::HandedOverUsers.add(txn, push.id, &numbers)?;
         let (held_out, capped) = ByUser::of(txn, push)?.decide(txn, push, named)?;
-        stream::remove(by_state, &(surplus | held_out | capped).into());
+        candidates::remove(by_state, &(surplus | held_out | capped).into());
         Ok(())
     }
 }
@@ -270,12 +270,12 @@ fn decide_unreleased(
     }
     let by_user = ByUser::of(txn, push)?;
     if by_user.is_used() {
-        let mut terminals = stream::union(by_state).into_bitmap();
+        let mut terminals = candidates::union(by_state).into_bitmap();
         names::split_off(&mut terminals);
         let persons =
             users::column::persons(txn, push.row.app, &(&terminals - push.released(txn, &terminals)?))?;
         let (held_out, capped) = by_user.decide(txn, push, persons)?;
-        stream::remove(by_state, &(held_out | capped).into());
+        candidates::remove(by_state, &(held_out | capped).into());
     }
     Ok(())
 }

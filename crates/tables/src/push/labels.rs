@@ -68,17 +68,16 @@ pub(crate) fn attach(txn: &mut Txn<'_>, app: AppId, push: PushId, labels: &PushL
     txn.insert(keys::push_labels(push), labels);
 }
 
-/// Removes the labels of a purged push, and returns how many it had. Must be called before any of its sets is removed.
-pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usize, StoreError> {
+/// Removes the labels of a purged push, and returns them.
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Vec<PushLabel>, StoreError> {
     if txn.agreed.has_labels
         && let Some(PushLabels(labels)) = txn.read(&keys::push_labels(push))?
     {
-        super::totals::add(txn, app, push, &labels)?;
         labels.iter().for_each(|label| txn.delete(keys::labelled(app, label, push)));
         txn.delete(keys::push_labels(push));
-        return Ok(labels.len());
+        return Ok(labels);
     }
-    Ok(0)
+    Ok(Vec::new())
 }
 
 pub(super) fn of(tables: &impl Read, push: PushId) -> Result<PushLabels, StoreError> {

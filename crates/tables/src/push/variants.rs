@@ -3,11 +3,12 @@
 use cluster_proto::{
     PushId, TerminalNo,
     command::Translation,
+    rows::LocalizedRow,
     variant::{Variant, VariantRow, VariantsRow},
 };
 use roaring::RoaringBitmap;
 
-use super::{localized, sets::PushSets};
+use super::sets::PushSets;
 use crate::{
     Tables,
     storage::{
@@ -24,7 +25,8 @@ impl Tables {
     /// Returns the variants of a push, with their texts.
     pub fn variants(&self, push: PushId) -> Vec<Variant> {
         let all = self.ask_push(push, |view, push| {
-            let mut index = localized::row(view, push)?.map_or(0, |row| row.languages.len());
+            let mut index =
+                read::<LocalizedRow>(view, &keys::localized(push.id))?.map_or(0, |row| row.languages.len());
             let mut all = Vec::new();
             for VariantRow { name, percent, is_holdout, languages } in of(view, push)?.0 {
                 let mut texts = Vec::new();

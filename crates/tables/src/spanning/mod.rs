@@ -10,6 +10,7 @@ pub(super) mod edge_lives;
 pub(super) mod erase;
 pub(super) mod import;
 pub(super) mod import_devices;
+mod keep_totals;
 pub(super) mod log_out;
 pub(super) mod lost_entries;
 pub(super) mod profiles;

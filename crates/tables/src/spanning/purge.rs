@@ -6,6 +6,7 @@ use cluster_proto::{
     rows::{AudienceRow, Sender, Slot},
 };
 
+use super::keep_totals;
 use crate::{
     Applied,
     app::quotas,
@@ -243,12 +244,14 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     Ok(rows)
 }
 
-/// Removes the rows by which a push is found. Returns how many labels it had.
+/// Removes the rows by which a push is found, and keeps its totals, for which its sets must still exist. Returns how many
+/// labels it had.
 fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<usize, StoreError> {
     if let Some(key) = key {
         txn.delete(keys::idempotency(app, key));
     }
-    labels::forget(txn, app, id)
+    let labels = labels::forget(txn, app, id)?;
+    keep_totals::add(txn, app, id, &labels).map(|()| labels.len())
 }
 
 /// Updates an app's quota and receipt stream for removed pushes, of which `last` has the highest id.

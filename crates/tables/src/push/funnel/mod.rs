@@ -137,7 +137,7 @@ fn groups(
 }
 
 /// Adds the funnels of a push that is about to be purged.
-pub(super) fn add_to_totals(
+pub(crate) fn add_to_totals(
     tables: &impl Read,
     push: &PushSets,
     totals: &mut TotalsRow,
