@@ -232,7 +232,7 @@ pub(crate) fn names_in(text: &str) -> Vec<(Range<usize>, String)> {
 /// Returns the length and the content of the bare or quoted value at the start of a text.
 fn value(text: &str) -> (usize, String) {
     let Some(quoted) = text.strip_prefix('"') else {
-        let len = text.find(|c: char| c.is_whitespace() || "(),\"".contains(c)).unwrap_or(text.len());
+        let len = text.find(|c: char| c.is_whitespace() || "(),".contains(c)).unwrap_or(text.len());
         // An audit record continues after a semicolon and a space.
         let bare = text[..len]
             .strip_suffix(';')
@@ -267,6 +267,7 @@ mod tests {
         assert_eq!(without(r#"to alias:"a \"b\"",c"#, "a \"b\"").unwrap(), "to alias:X,c");
         assert_eq!(without("to alias:a,b; label c=d", "b").unwrap(), "to alias:a,X; label c=d");
         assert_eq!(without("alias:é:1 set a=b", "é:1").unwrap(), "alias:X set a=b");
+        assert_eq!(without(r#"(alias:a"b,c)"#, "a\"b").unwrap(), "(alias:X,c)");
         assert_eq!(without("push 7: tag:a=7 alias:", "7"), None);
     }
 }
