@@ -114,7 +114,8 @@ pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -
     };
     let mut columns =
         vec!["PUSH", "ACCEPTED", "TOPIC", "AUDIENCE", "DELIVERED", "SENT", "PENDING", "OTHER", "LABELS"];
-    columns.extend(args.terminal.as_ref().map(|_| "TERMINAL"));
+    let has_state = args.terminal.is_some() || args.user.is_some();
+    columns.extend(has_state.then_some("TERMINAL"));
     columns.extend(["DUE", "SENDER", "TO", "TEXT"]);
     level::require(cluster_proto::Level::V0_4, &[("--user", args.user.is_some())], client).await?;
     let mut request = admin::ListPushesRequest {
@@ -142,7 +143,7 @@ pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -
         if out.is_json() {
             pushes.into_iter().try_for_each(|push| out.json(&as_json(push)))?;
         } else if !pushes.is_empty() {
-            out.rows(&mut table, &pushes.into_iter().map(row).collect::<Vec<_>>());
+            out.rows(&mut table, &pushes.into_iter().map(|push| row(push, has_state)).collect::<Vec<_>>());
         }
         if next == 0 || (listed == args.limit && listed > 0) {
             break;
@@ -174,7 +175,7 @@ pub(super) fn as_json(push: admin::ListedPush) -> Value {
     json
 }
 
-fn row(push: admin::ListedPush) -> Vec<String> {
+fn row(push: admin::ListedPush, has_state: bool) -> Vec<String> {
     let (state, summary) = (terminal_state(&push), summary(&push));
     let status = push.status.unwrap_or_default();
     let admin::StatusResponse { audience, delivered, sent, pending, .. } = status;
@@ -184,7 +185,8 @@ fn row(push: admin::ListedPush) -> Vec<String> {
     row.push(status.audience());
     row.extend([delivered, sent, pending, other].map(|count| count.to_string()));
     row.push(Some(status.labels()).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned()));
-    row.extend(state.into_iter().chain(summary));
+    row.extend(has_state.then(|| state.unwrap_or_else(|| "-".to_owned())));
+    row.extend(summary);
     row
 }
 

@@ -52,7 +52,12 @@ pub(super) struct Variant {
 impl Variants {
     /// Parses a JSON array, or the file with this name.
     pub(super) fn parse(argument: &str) -> Result<Self, String> {
-        json_or_file(argument)
+        let variants: Self = json_or_file(argument)?;
+        // The API cannot tell an empty list from none, and would send the push to everybody.
+        if variants.0.is_empty() {
+            return Err("the list is empty: give 2 to 10 variants".to_owned());
+        }
+        Ok(variants)
     }
 }
 
