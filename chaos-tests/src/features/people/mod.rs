@@ -173,6 +173,7 @@ impl People {
         self.check(cluster).await?;
         self.burst.check().await?;
         if let Some(records) = &self.records {
+            Records::release_fallback(cluster).await?;
             records.check(cluster).await?;
         }
         self.bedside.expect(self.text("evening"));

@@ -92,6 +92,15 @@ impl Records {
         command(cluster, &line).await?["push"].as_u64().context("the push has no id")
     }
 
+    /// Ends a pause and sends the held fallbacks, as an operator does after a restore or a recovery.
+    pub(super) async fn release_fallback(cluster: &Cluster) -> Result<()> {
+        let state = command(cluster, "fallback resume").await?;
+        for held in state["held"].as_array().context("the fallback has no list of held pushes")? {
+            command(cluster, &format!("fallback send-held {}", held["push"])).await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn check(&self, cluster: &Cluster) -> Result<()> {
         for device in &self.devices {
             device.check().await?;
