@@ -13,8 +13,9 @@ use serde::de::IgnoredAny;
 
 /// The most variables in one text, including repetitions.
 pub const VARIABLES_MAX: usize = 32;
-/// Liquid has filters where this syntax has the default.
-const FILTERS: [&str; 7] = ["capitalize", "default", "downcase", "escape", "strip", "upcase", "url_encode"];
+/// Liquid has filters where this syntax has the default. These need no argument, so their form does not reveal them.
+const FILTERS: &str = "abs capitalize ceil compact default downcase escape first floor join json last lstrip money \
+                       reverse round rstrip size sort strip titlecase uniq upcase";
 
 /// A parsed payload.
 #[derive(Debug)]
@@ -73,7 +74,8 @@ impl<'a> Template<'a> {
         let is_json = matches!(
             [start.next(), start.next(), start.next()],
             [Some('{' | '['), Some('"'), _] | [Some('['), Some('{'), Some('"')]
-        ) || serde_json::from_str::<IgnoredAny>(payload).is_ok();
+        ) || serde_json::from_str::<IgnoredAny>(payload).is_ok()
+            || is_json_when_filled(payload);
         let texts = match is_json {
             true => json_texts(payload)?,
             false => vec![Text::parse(0..payload.len(), payload.to_owned(), None)?],
@@ -120,6 +122,17 @@ pub fn fill(message: &Message, tags: &[(String, String)]) -> Message {
     }
 }
 
+/// Returns whether a text is a JSON object or array with strings, if each variable is a number.
+fn is_json_when_filled(text: &str) -> bool {
+    let mut parts = text.split("{{");
+    let first = parts.next().unwrap_or_default().to_owned();
+    let filled =
+        parts.fold(first, |all, part| all + "0" + part.split_once("}}").map_or(part, |(_, rest)| rest));
+    filled.trim_start().starts_with(['{', '['])
+        && filled.contains('"')
+        && serde_json::from_str::<IgnoredAny>(&filled).is_ok()
+}
+
 fn json_texts(payload: &str) -> Result<Vec<Text>, Malformed> {
     if let Err(error) = serde_json::from_str::<IgnoredAny>(payload) {
         let before: usize =
@@ -148,8 +161,15 @@ fn json_texts(payload: &str) -> Result<Vec<Text>, Malformed> {
                 });
             }
             member = Some(source);
-        } else if source.contains('{') || source.contains('}') {
-            texts.push(Text::parse(start..rest, source, member.as_deref())?);
+        } else if source.contains("{{") && is_json_when_filled(&source) {
+            let why = "a value would not be escaped in JSON inside a string: give each variable a string of its own";
+            return Err(Malformed { member, column: 1, why });
+        } else {
+            // Only a string that directly follows a name is its value.
+            let member = member.take().filter(|_| payload[..start].trim_end().ends_with(':'));
+            if source.contains(['{', '}']) {
+                texts.push(Text::parse(start..rest, source, member.as_deref())?);
+            }
         }
     }
     Ok(texts)
@@ -179,11 +199,17 @@ impl Text {
             let inner = inner.ok_or_else(|| refusal(start, "this variable is not closed: end it with }}"))?;
             let (key, default) = parse_variable(inner).map_err(|why| refusal(start, why))?;
             let between = &source[done..start];
-            let word = between.rsplit(char::is_whitespace).next().unwrap_or_default();
+            let word = between.rsplit(ends_link).next().unwrap_or_default();
             let continues_link =
                 word.len() == between.len() && variables.last().is_some_and(|last| last.is_in_link);
             let is_in_link =
                 matches!(member, Some("link" | "image")) || word.contains("://") || continues_link;
+            if is_in_link && start == 0 {
+                return Err(refusal(
+                    0,
+                    "a value is percent-encoded in a link, so it cannot be the whole link: write the link's beginning",
+                ));
+            }
             done = start + inner.len() + 4;
             variables.push(Variable { place: start..done, key, default, is_in_link });
         }
@@ -194,7 +220,7 @@ impl Text {
         let (mut filled, mut done) = (String::with_capacity(self.source.len()), 0);
         for Variable { place, key, default, is_in_link } in &self.variables {
             filled.push_str(&self.source[done..place.start]);
-            match tags.iter().find(|(other, value)| other == key && !value.is_empty()) {
+            match tags.iter().find(|(other, value)| other == key && !value.trim().is_empty()) {
                 Some((_, value)) if *is_in_link => percent_encode(value, &mut filled),
                 Some((_, value)) => filled.push_str(value),
                 None => filled.push_str(default.as_deref().unwrap_or_default()),
@@ -217,13 +243,27 @@ fn parse_variable(inner: &str) -> Result<(String, Option<String>), &'static str>
             "a variable is the key of a tag, in letters, digits, '_', '-', '.' and ':', as in {{first_name|there}}",
         );
     }
-    let is_filter = |text: &str| {
-        text.contains('|') || FILTERS.contains(&text.split(':').next().unwrap_or_default().trim())
-    };
     if default.is_some_and(is_filter) {
-        return Err("a template has no filters: write only the default after |, as in {{first_name|there}}");
+        return Err(
+            "a template has no filters: write only the default after |, without quotes, as in {{first_name|there}}",
+        );
     }
     Ok((key.to_owned(), default.map(str::to_owned)))
+}
+
+/// Returns whether the text after `|` is written as in Liquid or Jinja.
+fn is_filter(text: &str) -> bool {
+    let rest = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+    let (word, rest) = (&text[..text.len() - rest.len()], rest.trim_start());
+    let is_name = word.starts_with(|c: char| c.is_ascii_lowercase()) || word.eq_ignore_ascii_case("default");
+    let has_argument = rest.starts_with([':', '(', '"']) && !rest.starts_with("://");
+    let is_known = rest.is_empty() && (word.contains('_') || FILTERS.split(' ').any(|name| name == word));
+    text.contains('|') || text.starts_with(['"', '\'']) || (is_name && (has_argument || is_known))
+}
+
+/// Chinese and Japanese have no spaces, and end a link with their own punctuation.
+fn ends_link(c: char) -> bool {
+    c.is_whitespace() || "\"<>".contains(c) || !(c.is_ascii() || c.is_alphanumeric())
 }
 
 /// Leaves only the unreserved characters of RFC 3986 as they are.
@@ -273,6 +313,17 @@ mod tests {
     }
 
     #[test]
+    fn a_link_ends_at_a_quote_at_punctuation_beyond_ascii_and_with_its_string() {
+        assert_eq!(filled("访问https://a.example/，{{name}}的", "é"), "访问https://a.example/，é的");
+        assert_eq!(
+            filled(r#"<a href="https://a.example">{{name}}</a>"#, "é"),
+            r#"<a href="https://a.example">é</a>"#
+        );
+        assert_eq!(filled(r#"[{"link":"a"},"{{name}}"]"#, "é"), r#"[{"link":"a"},"é"]"#);
+        assert_eq!(filled("[{{name|https://a.example}}] {{name|l'ami}}", " "), "[https://a.example] l'ami");
+    }
+
+    #[test]
     fn a_malformed_template_is_refused_with_its_position() {
         for (payload, start) in [
             ("Grüße {{name", "at character 7: this variable is not closed"),
@@ -281,6 +332,14 @@ mod tests {
             ("{{#each a}}", "at character 1: a variable is the key"),
             ("x {% if a %}", "at character 3: a template has no conditions"),
             (r#"{{ name | default: "you" }}"#, "at character 1: a template has no filters"),
+            ("{{ points | plus: 5 }}", "at character 1: a template has no filters"),
+            ("{{ total | round }}", "at character 1: a template has no filters"),
+            ("{{ a | strip_html }}", "at character 1: a template has no filters"),
+            (r#"{{ a | Default("x") }}"#, "at character 1: a template has no filters"),
+            (r#"{{ a | "there" }}"#, "at character 1: a template has no filters"),
+            (r#"{"image":"{{url}}"}"#, r#"at character 1 of "image": a value is percent-encoded"#),
+            (r#"{"j":"{\"n\":\"{{a}}\"}"}"#, r#"at character 1 of "j": a value would not be escaped"#),
+            (r#"[["{{a}}",{{a}}]]"#, "at character 12: this JSON is not valid"),
             (r#"{"n": {{count}}}"#, "at character 8: this JSON is not valid"),
             (r#"{"{{a}}": 1}"#, "at character 1 of"),
             (&"{{a}}".repeat(33), "at character 1: a text has at most 32"),

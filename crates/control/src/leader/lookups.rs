@@ -77,7 +77,7 @@ fn template_values(tables: &Tables, all: &[(TerminalNo, PushId)]) -> Vec<Vec<(St
     let values = |&(no, push): &(TerminalNo, PushId)| {
         let keys = by_push.entry(push).or_insert_with(|| keys_of(push).unwrap_or_default());
         let mut tags = tables.tags_of(no);
-        tags.retain(|(key, value)| keys.contains(key) && !value.is_empty());
+        tags.retain(|(key, value)| keys.contains(key) && !value.trim().is_empty());
         tags.dedup_by(|later, earlier| later.0 == earlier.0);
         tags
     };
