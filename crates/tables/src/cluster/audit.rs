@@ -72,9 +72,12 @@ pub(crate) fn redact(
         let key = keys::audit(owner, Shelf::Routine, ordinal);
         if let Some(mut row) = txn.read::<AuditRow>(&key)?
             && routine_app(txn, owner, &row)? == Some(app)
-            && erased.redact_record(txn, &mut row)?
         {
-            txn.put(key, &row);
+            let (is_changed, reads) = erased.redact_record(txn, &mut row)?;
+            txn.budget.charge(reads);
+            if is_changed {
+                txn.put(key, &row);
+            }
         }
     }
     Ok(None)

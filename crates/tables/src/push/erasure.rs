@@ -78,7 +78,7 @@ impl<'a> UserFilter<'a> {
         match &provenance.request.audience {
             WrittenAudience::Whole(audience) => erased::aliases(audience).any(|name| name == self.alias),
             WrittenAudience::Text(written) => {
-                erased::names_in(&written.text).iter().any(|(_, name)| name == self.alias)
+                erased::text::names_in(&written.text).iter().any(|(_, name)| name == self.alias)
             }
         }
     }

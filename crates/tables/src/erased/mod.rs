@@ -3,7 +3,9 @@
 //! Nothing indexes pushes, events or audit records by user. So an erasure only stores the name, readers hide what matches
 //! it, and a [sweep](crate::spanning::sweep) that all recent erasures share removes that data and then the name.
 
-use std::{borrow::Cow, collections::BTreeSet, ops::Range};
+pub(crate) mod text;
+
+use std::{borrow::Cow, collections::BTreeSet};
 
 use cluster_proto::{
     AppId, Audience, PushId, TerminalId,
@@ -13,14 +15,16 @@ use cluster_proto::{
     user::RECORD_ACTION,
 };
 
+use self::text::{Candidate, PLACEHOLDER};
 use crate::storage::{
     db::{Read, read},
     error::StoreError,
     keys,
+    value::Stored as _,
 };
 
-/// Replaces a name in a text.
-const PLACEHOLDER: &str = "\"(erased)\"";
+/// So many erased names are compared with the beginning of a name. Apply depends on this.
+const COMPLETIONS_MAX: usize = 64;
 
 /// The unfinished erasures of an app that has some.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +41,25 @@ impl Erased {
 
     fn terminal(self, tables: &impl Read, id: &TerminalId) -> Result<Option<ErasedRow>, StoreError> {
         read(tables, &keys::erased_terminal(self.0, id.as_str()))
+    }
+
+    /// Returns whether a candidate can be the name of a user whose erasure `covers` the text.
+    fn has_name(
+        self,
+        tables: &impl Read,
+        candidate: &Candidate,
+        covers: impl Fn(ErasedRow) -> bool,
+    ) -> Result<bool, StoreError> {
+        if !candidate.is_cut {
+            return Ok(self.user(tables, &candidate.name)?.is_some_and(covers));
+        }
+        let (mut is_erased, mut left) = (false, COMPLETIONS_MAX);
+        tables.scan_prefix(&keys::erased_user(self.0, &candidate.name), &mut |key, bytes| {
+            left -= 1;
+            is_erased = left == 0 || covers(ErasedRow::decode(key, bytes)?);
+            Ok(!is_erased)
+        })?;
+        Ok(is_erased)
     }
 
     /// Returns whether the user whom a push calls by this name is erased.
@@ -119,7 +142,9 @@ impl Erased {
         match &mut provenance.request.audience {
             WrittenAudience::Whole(audience) => self.remove_from(tables, push, audience.to_mut()),
             WrittenAudience::Text(written) => {
-                let Some(text) = redacted(&written.text, |name| self.has_user(tables, push, name))? else {
+                let candidates = text::in_expression(&written.text, written.is_cut);
+                let is_erased = |it: &Candidate| self.has_name(tables, it, |row| push <= row.push);
+                let Some(text) = text::redacted(&written.text, candidates, is_erased)? else {
                     return Ok(false);
                 };
                 *written = Cow::Owned(AudienceText { text, is_cut: written.is_cut });
@@ -128,27 +153,23 @@ impl Erased {
         }
     }
 
-    /// Replaces the erased users in a record, and returns whether it had any.
-    pub(crate) fn redact_record(self, tables: &impl Read, row: &mut AuditRow) -> Result<bool, StoreError> {
-        let is_erased =
-            |name: &str| Ok(self.user(tables, name)?.is_some_and(|erased| row.no <= erased.command));
+    /// Replaces the erased users in a record. Returns whether it had any, and about how many rows were read.
+    pub(crate) fn redact_record(
+        self,
+        tables: &impl Read,
+        row: &mut AuditRow,
+    ) -> Result<(bool, usize), StoreError> {
         let what = &row.act.what;
-        let text = match row.act.action.as_str() {
-            RECORD_ACTION => is_erased(what)?.then(|| PLACEHOLDER.to_owned()),
-            // These list their names without quotes.
-            "opt-out.add" | "opt-out.remove" => {
-                let name_at = |(at, term): (usize, &str)| {
-                    let name = what[at + term.len()..].split(", ").next().unwrap_or_default();
-                    (at + term.len()..at + term.len() + name.len(), name.to_owned())
-                };
-                let is_item = |(at, _): &(usize, &str)| *at == 0 || what[..*at].ends_with(' ');
-                let mut names: Vec<_> = what.match_indices("alias:").filter(is_item).map(name_at).collect();
-                names.dedup_by_key(|(place, _)| place.end);
-                replaced(what, names, is_erased)?
-            }
-            _ => redacted(what, is_erased)?,
+        let candidates = match row.act.action.as_str() {
+            RECORD_ACTION => vec![Candidate::whole(what)],
+            "opt-out.add" | "opt-out.remove" => text::in_list(what),
+            _ => text::in_record(what),
         };
-        Ok(text.map(|text| row.act.what = text).is_some())
+        let reads = candidates.len();
+        let text = text::redacted(what, candidates, |it| {
+            self.has_name(tables, it, |erased| row.no <= erased.command)
+        })?;
+        Ok((text.map(|text| row.act.what = text).is_some(), reads))
     }
 }
 
@@ -178,96 +199,4 @@ pub(crate) fn remove_aliases(audience: &mut Audience, is_removed: impl Fn(&Strin
             *leaf = Audience::Not(Box::new(Audience::All));
         }
     });
-}
-
-/// Returns a text without the names for which `is_erased` holds, or `None` if it has none.
-fn redacted(
-    text: &str,
-    is_erased: impl Fn(&str) -> Result<bool, StoreError>,
-) -> Result<Option<String>, StoreError> {
-    replaced(text, names_in(text), is_erased)
-}
-
-fn replaced(
-    text: &str,
-    names: Vec<(Range<usize>, String)>,
-    is_erased: impl Fn(&str) -> Result<bool, StoreError>,
-) -> Result<Option<String>, StoreError> {
-    let mut result = None;
-    for (place, name) in names.into_iter().rev() {
-        if is_erased(&name)? {
-            result.get_or_insert_with(|| text.to_owned()).replace_range(place, PLACEHOLDER);
-        }
-    }
-    Ok(result)
-}
-
-/// Returns the values after each `alias:` and `user:` in a text that may be cut off, with their places.
-pub(crate) fn names_in(text: &str) -> Vec<(Range<usize>, String)> {
-    let after_term = |at: usize| {
-        let ends_with = |term: &str| {
-            at.checked_sub(term.len())
-                .and_then(|start| text.get(start..at))
-                .is_some_and(|word| word.eq_ignore_ascii_case(term))
-        };
-        ends_with("alias") || ends_with("user")
-    };
-    let (mut names, mut at) = (Vec::new(), 0);
-    while let Some(colon) = text[at..].find(':').map(|offset| at + offset) {
-        at = colon + 1;
-        while after_term(colon) {
-            let start = text.len() - text[at..].trim_start().len();
-            let (len, name) = value(&text[start..]);
-            at = start + len;
-            names.push((start..at, name));
-            match text[at..].trim_start().strip_prefix(',') {
-                Some(rest) => at = text.len() - rest.len(),
-                None => break,
-            }
-        }
-    }
-    names
-}
-
-/// Returns the length and the content of the bare or quoted value at the start of a text.
-fn value(text: &str) -> (usize, String) {
-    let Some(quoted) = text.strip_prefix('"') else {
-        let len = text.find(|c: char| c.is_whitespace() || "(),".contains(c)).unwrap_or(text.len());
-        // An audit record continues after a semicolon and a space.
-        let bare = text[..len]
-            .strip_suffix(';')
-            .filter(|_| text[len..].starts_with(" label "))
-            .unwrap_or(&text[..len]);
-        return (bare.len(), bare.to_owned());
-    };
-    let (mut name, mut chars) = (String::new(), quoted.char_indices());
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '"' => return (at + 2, name),
-            '\\' => name.extend(chars.next().map(|(_, escaped)| escaped)),
-            _ => name.push(c),
-        }
-    }
-    (text.len(), name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_whole_names_after_alias_or_user_are_replaced() {
-        let without = |text: &str, name: &str| {
-            redacted(text, |other| Ok(other == name)).unwrap().map(|it| it.replace(PLACEHOLDER, "X"))
-        };
-        assert_eq!(
-            without("alias:7,70, 7 or (user:7) or delivered:7", "7").unwrap(),
-            "alias:X,70, X or (user:X) or delivered:7"
-        );
-        assert_eq!(without(r#"to alias:"a \"b\"",c"#, "a \"b\"").unwrap(), "to alias:X,c");
-        assert_eq!(without("to alias:a,b; label c=d", "b").unwrap(), "to alias:a,X; label c=d");
-        assert_eq!(without("alias:é:1 set a=b", "é:1").unwrap(), "alias:X set a=b");
-        assert_eq!(without(r#"(alias:a"b,c)"#, "a\"b").unwrap(), "(alias:X,c)");
-        assert_eq!(without("push 7: tag:a=7 alias:", "7"), None);
-    }
 }
