@@ -36,6 +36,15 @@ impl Default for SendingRules {
     }
 }
 
+impl Cap {
+    /// Returns when a push that is counted at `now_ms` no longer counts. That is rounded up to a 1,440th of the period,
+    /// and at least to a second, so that many pushes share one time. Apply depends on this.
+    pub fn free_at_ms(&self, now_ms: u64) -> u64 {
+        let period_ms = u64::from(self.period_s) * 1_000;
+        (now_ms + period_ms).next_multiple_of((period_ms / 1_440).max(1_000))
+    }
+}
+
 impl SendingRules {
     /// Returns these rules with the change applied.
     #[must_use]

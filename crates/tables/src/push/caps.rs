@@ -3,25 +3,23 @@
 //! A cap of N gives each person N *places*. A push takes a free one, which becomes free again after the cap's period.
 //! Each place is a set of persons, so a push to millions changes few rows.
 
-use cluster_proto::{AppId, PushId, TerminalSet, sending::Cap};
+use std::collections::BTreeSet;
+
+use cluster_proto::{AppId, PushId, TerminalSet, rows::AliasRow, sending::Cap};
 use roaring::RoaringBitmap;
 
 use crate::{
     Applied, Tables,
     storage::{
         blocks::by_block,
-        db::Read,
+        db::{Read, read},
         error::StoreError,
         keys::{self, Key},
         txn::Txn,
         value::decode_set,
     },
-    terminal::users::column,
+    terminal::users::{aliases, column},
 };
-
-/// The times at which places become free are rounded up to this part of their period, and at least to a second. Apply
-/// depends on this.
-const TIMES_PER_PERIOD: u64 = 1_440;
 
 impl Tables {
     /// Returns those of `terminals` whose users have reached one of these caps.
@@ -42,6 +40,21 @@ impl Tables {
             Ok(capped)
         });
         capped.into()
+    }
+
+    /// Returns how many of these users have no device, and have reached one of these caps.
+    pub fn capped_without_device(&self, app: AppId, caps: &[Cap], users: &BTreeSet<String>) -> u64 {
+        self.ask_snapshot(|tables| {
+            let mut persons = RoaringBitmap::new();
+            for user in users.iter().filter(|_| !caps.is_empty()) {
+                let row = read::<AliasRow>(tables, &keys::alias(app, user))?;
+                persons.extend(row.filter(|row| row.devices == 0).map(|row| row.user));
+            }
+            by_block(&persons)
+                .into_iter()
+                .map(|(block, some)| Ok(at_any_cap(tables, app, caps, block, &some)?.len()))
+                .sum()
+        })
     }
 
     /// Returns the app with the place that has been due to become free the longest at `now_ms`, and that time.
@@ -87,7 +100,10 @@ pub(crate) fn expire(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applie
     for (key, persons) in due(txn, app, txn.now_ms(), limit as usize)? {
         let (_, place) =
             keys::cap_expiry_of(&key).ok_or_else(|| StoreError::damaged("expiry of a cap", &key))?;
-        *txn.set_mut(place)? -= persons;
+        match place.strip_prefix(&keys::counted_user(app, "")[..]) {
+            Some(alias) => aliases::release(txn, app, &String::from_utf8_lossy(alias))?,
+            None => *txn.set_mut(place)? -= persons,
+        }
         txn.delete(key);
     }
     Ok(Applied::Done)
@@ -142,8 +158,7 @@ fn take_places(
     block: u16,
     mut persons: RoaringBitmap,
 ) -> Result<(), StoreError> {
-    let period_ms = u64::from(cap.period_s) * 1_000;
-    let free_ms = (txn.now_ms() + period_ms).next_multiple_of((period_ms / TIMES_PER_PERIOD).max(1_000));
+    let free_ms = cap.free_at_ms(txn.now_ms());
     for place in 0..cap.count {
         if persons.is_empty() {
             break;

@@ -197,6 +197,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         keys::totals_of(app),
         keys::alias(app, ""),
         keys::cap_places_of(app),
+        keys::counted_user(app, ""),
         keys::cap_expiries(app),
     ]) {
         let some = txn.keys(&all, left)?;

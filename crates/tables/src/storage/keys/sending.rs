@@ -34,12 +34,22 @@ pub(crate) fn cap_place(app: AppId, cap: &Cap, block: u16, place: u8) -> Key {
     Builder(cap_places(app, cap, block)).u8(place).done()
 }
 
+/// (app, alias) → until when the caps may count a user to whom nothing else refers. An empty `alias` gives the prefix.
+pub(crate) fn counted_user(app: AppId, alias: &str) -> Key {
+    Builder::new(tag::SENDING).u8(2).u32(app.0).tail(alias)
+}
+
+/// Exists once any app has sent a template.
+pub(crate) fn has_templates() -> Key {
+    Builder::new(tag::SENDING).u8(3).done()
+}
+
 /// The prefix of an app's [`cap_expiry`] keys.
 pub(crate) fn cap_expiries(app: AppId) -> Key {
     Builder::new(tag::CAP_EXPIRY).u32(app.0).done()
 }
 
-/// (app, time, [`cap_place`] key) → the persons whose place becomes free then.
+/// (app, time, [`cap_place`] key) → the persons whose place becomes free then. With a [`counted_user`] key, the set is a placeholder.
 pub(crate) fn cap_expiry(app: AppId, at_ms: u64, place: &[u8]) -> Key {
     let mut key = Builder(cap_expiries(app)).u64(at_ms).done();
     key.extend(place);

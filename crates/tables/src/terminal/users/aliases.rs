@@ -5,6 +5,7 @@ use cluster_proto::{AppId, Level, rows::AliasRow};
 use super::column::NO_USER;
 use crate::{
     Refusal, Tables,
+    app::rules,
     storage::{
         db::{Read, read},
         error::StoreError,
@@ -110,12 +111,46 @@ pub(in crate::terminal) fn update(
     let key = keys::alias(app, alias);
     let Some(mut row) = txn.read::<AliasRow>(&key)? else { return Ok(()) };
     change(&mut row);
-    let has_record =
-        || Ok::<_, StoreError>(txn.agreed.has_records && txn.get(&keys::record(app, alias))?.is_some());
-    if row.devices == 0 && row.departures == 0 && !has_record()? {
+    if is_unused(txn, app, alias, &row)? && !keep_for_caps(txn, app, alias)? {
         txn.delete(key);
     } else {
         txn.put(key, &row);
+    }
+    Ok(())
+}
+
+fn is_unused(txn: &Txn<'_>, app: AppId, alias: &str, row: &AliasRow) -> Result<bool, StoreError> {
+    Ok(row.devices == 0
+        && row.departures == 0
+        && !(txn.agreed.has_records && txn.get(&keys::record(app, alias))?.is_some()))
+}
+
+/// Keeps an alias for the longest period of its app's caps, which count by its number. Returns `false` without caps.
+fn keep_for_caps(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<bool, StoreError> {
+    let caps = rules::of(txn, app)?.map(|rules| rules.caps).unwrap_or_default();
+    let Some(until_ms) = caps.iter().map(|cap| cap.free_at_ms(txn.now_ms())).max() else { return Ok(false) };
+    stop_keeping(txn, app, alias)?;
+    let key = keys::counted_user(app, alias);
+    txn.set_mut(keys::cap_expiry(app, until_ms, &key))?.insert(NO_USER);
+    txn.put(key, &until_ms);
+    Ok(true)
+}
+
+/// Undoes [`keep_for_caps`], and removes the alias unless something else refers to it.
+pub(crate) fn release(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), StoreError> {
+    stop_keeping(txn, app, alias)?;
+    let key = keys::alias(app, alias);
+    if txn.read(&key)?.map_or(Ok(false), |row| is_unused(txn, app, alias, &row))? {
+        txn.delete(key);
+    }
+    Ok(())
+}
+
+fn stop_keeping(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), StoreError> {
+    let key = keys::counted_user(app, alias);
+    if let Some(until_ms) = txn.read(&key)? {
+        txn.delete(keys::cap_expiry(app, until_ms, &key));
+        txn.delete(key);
     }
     Ok(())
 }

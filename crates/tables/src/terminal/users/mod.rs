@@ -120,6 +120,7 @@ pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Resu
 pub(crate) fn erase(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), StoreError> {
     let user = aliases::number(txn, app, alias)?;
     history::remove_name(txn, app, user)?;
+    aliases::release(txn, app, alias)?;
     txn.delete(keys::alias(app, alias));
     txn.delete(keys::record(app, alias));
     Ok(())
