@@ -8,20 +8,32 @@ use std::collections::BTreeSet;
 use cluster_proto::{Audience, PushId, fallback::NamedUsers};
 use roaring::RoaringBitmap;
 
+use super::newer_names;
 use crate::{
     erased::Erased,
     push::{deadlines, sets::PushSets},
     storage::{
         db::{Read, read},
         error::StoreError,
-        keys,
+        keys::{self, Key},
         txn::Txn,
     },
     terminal::users::NO_TERMINAL_FIRST,
 };
 
 /// The names in one row. Apply depends on this.
-const ROW_LEN: u32 = 256;
+const ROW_LEN: u32 = newer_names::BUCKETS as u32;
+
+/// Returns the keys of all rows about the names of a push.
+pub(super) fn stored_keys(txn: &Txn<'_>, push: &PushSets) -> Result<Vec<Key>, StoreError> {
+    let mut all = txn.keys(&keys::fallback_per_user(push.id), usize::MAX)?;
+    // The first key is that of the count.
+    if all.len() > 1 && push.keyed().is_some() {
+        let only: Option<NamedUsers> = if all.len() == 2 { txn.read(&all[1])? } else { None };
+        all.extend(newer_names::index_keys(push, only.as_ref().map(|names| &names.0[..])));
+    }
+    Ok(all)
+}
 
 /// Returns the users all of whose devices an audience selects, whatever those are.
 pub fn in_audience(audience: &Audience) -> BTreeSet<String> {
@@ -42,6 +54,7 @@ pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, names: BTreeSet<String>) -
     }
     match PushSets::open_whole(txn, push)?.filter(|_| count > 0) {
         Some(push) => {
+            newer_names::index(txn, &push, &names);
             let numbers: RoaringBitmap = (NO_TERMINAL_FIRST..NO_TERMINAL_FIRST + count).collect();
             deadlines::start_for_names(txn, &push, numbers.into())
         }
@@ -88,14 +101,15 @@ pub(super) fn of(
 }
 
 /// Empties the erased names of a push, and returns how many names it has.
-pub(crate) fn remove_erased(txn: &mut Txn<'_>, push: PushId, erased: Erased) -> Result<usize, StoreError> {
+pub(crate) fn remove_erased(txn: &mut Txn<'_>, push: &PushSets, erased: Erased) -> Result<usize, StoreError> {
     let mut count = 0;
     // The first key is that of the count.
-    for key in txn.keys(&keys::fallback_per_user(push), usize::MAX)?.into_iter().skip(1) {
+    for key in txn.keys(&keys::fallback_per_user(push.id), usize::MAX)?.into_iter().skip(1) {
         let (NamedUsers(mut names), mut is_changed) = (txn.read(&key)?.unwrap_or_default(), false);
         for name in &mut names {
-            if erased.has_user(txn, push, name)? {
-                (*name, is_changed) = (String::new(), true);
+            if erased.has_user(txn, push.id, name)? {
+                newer_names::forget(txn, push, &std::mem::take(name))?;
+                is_changed = true;
             }
         }
         count += names.len();

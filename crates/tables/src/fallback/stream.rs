@@ -300,7 +300,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     if txn.level() >= Level::V0_4 {
         all.extend([held, keys::discarded_fallback(push.id)]);
         if txn.agreed.has_rules {
-            all.extend(txn.keys(&keys::fallback_per_user(push.id), usize::MAX)?);
+            all.extend(super::names::stored_keys(txn, push)?);
         }
         for key in txn.keys(&keys::held_deadlines(push.id), usize::MAX)? {
             if let Some(deadline) = txn.read::<DeadlineRow>(&key)? {

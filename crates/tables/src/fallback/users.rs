@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{candidates, names, selection::Selection};
+use super::{candidates, names, newer_names, selection::Selection};
 use crate::{
     push::{
         by_user::ByUser, deadlines::AFTER_RELEASE, enough, local_time, recipients::Recipients,
@@ -69,7 +69,7 @@ pub(super) struct Addressee {
 impl Users {
     /// Adds the `named` candidates to `by_state`, and removes the candidates whose users need no message.
     pub(super) fn select(
-        tables: &impl Read,
+        tables: &Txn<'_>,
         selection: &Selection<'_>,
         by_state: &mut Vec<(u8, TerminalSet)>,
         named: &RoaringBitmap,
@@ -83,7 +83,9 @@ impl Users {
         }
         // A push that was replaced while it waited for a device has no terminal that could say so.
         if push.row.audience_len > 0 || push.row.replaced_by.is_none() {
-            candidates.extend(names::of(tables, push, named)?);
+            let mut names = names::of(tables, push, named)?;
+            newer_names::remove_superseded(tables, push, &mut names)?;
+            candidates.extend(names);
         }
         let all: RoaringBitmap = candidates.iter().map(|(no, _)| *no).collect();
         let mut users = Self::unreached(tables, selection, candidates)?;

@@ -223,7 +223,7 @@ fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, Sto
         }
     }
     if txn.agreed.has_rules && txn.agreed.has_fallbacks {
-        let count = names::remove_erased(txn, id, erased)?;
+        let count = names::remove_erased(txn, &push, erased)?;
         txn.budget.charge(count);
     }
     Ok(true)

@@ -13,7 +13,7 @@ use super::{APP, HOUR_MS, accepted, command, fill, planned, release, send, store
 
 const CAPPED: State = State::Dropped(DropReason::Capped);
 
-fn pass(store: &mut Store, ms: u64) {
+pub(super) fn pass(store: &mut Store, ms: u64) {
     store.at_ms += ms;
     while store.tables.caps_due(store.at_ms).is_some() {
         store.apply(people::command(UserChange::ExpireCaps { app: APP, limit: 2 }));

@@ -25,7 +25,7 @@ fn secret(mut push: AcceptPush) -> AcceptPush {
     push
 }
 
-fn erase(store: &mut Store, user: &str) {
+pub(super) fn erase(store: &mut Store, user: &str) {
     while let Applied::Changed { next: Some(_), .. } =
         store.apply(people::command(UserChange::Erase(APP, user.to_owned())))
     {}
@@ -33,7 +33,7 @@ fn erase(store: &mut Store, user: &str) {
 }
 
 /// Returns the number of steps.
-fn sweep(store: &mut Store, ms: u64) -> usize {
+pub(super) fn sweep(store: &mut Store, ms: u64) -> usize {
     store.at_ms += ms;
     let mut steps = 0;
     while store.tables.sweep_due(store.at_ms).is_some() {

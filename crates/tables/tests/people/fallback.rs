@@ -221,3 +221,106 @@ fn a_named_user_who_signs_out_during_quiet_hours_still_gives_an_item() {
     store.apply(set_alias([1], "next"));
     assert_eq!(items_after(&mut store, 2 * HOUR_MS), ["u0!"]);
 }
+
+#[test]
+fn a_user_without_a_device_stays_capped_after_the_pushes_are_purged_and_is_then_forgotten() {
+    let mut store = store(1, 1);
+    store.apply(set_cap(1, 7 * 86_400));
+    let mut items = Vec::new();
+    for _ in 0..4 {
+        let push = send(&mut store, to_users(&["guest"]), vec![news()]);
+        items.push(items_after(&mut store, AFTER_MS).len());
+        purge_after(&mut store, 72 * HOUR_MS);
+        assert!(store.tables.push(push).is_none());
+    }
+    assert_eq!(items, [1, 0, 0, 1]);
+    let caps = store.tables.sending_rules(APP).unwrap().caps;
+    assert_eq!(store.tables.capped_without_device(APP, &caps, &["guest", "u0"].map(str::to_owned).into()), 1);
+    purge_after(&mut store, 8 * 24 * HOUR_MS);
+    assert_eq!(store.tables.rows_containing("guest").unwrap(), [[0; 0]; 0]);
+}
+
+#[test]
+fn a_user_who_returns_after_the_pushes_are_purged_is_still_capped_unless_erased() {
+    for is_erased in [false, true] {
+        let mut store = store(1, 1);
+        store.apply(set_cap(1, 7 * 86_400));
+        store.apply(set_alias([1], "guest"));
+        let push = super::send(&mut store, to_users(&["guest"]), vec![news()]);
+        store.deliver(push, TerminalNo(1));
+        store.apply(set_alias([1], "next"));
+        purge_after(&mut store, 72 * HOUR_MS);
+        if is_erased {
+            super::erasure::erase(&mut store, "guest");
+            super::erasure::sweep(&mut store, 2_000);
+            assert_eq!(store.tables.rows_containing("guest").unwrap(), [[0; 0]; 0]);
+        }
+        store.apply(set_alias([1], "guest"));
+        let caps = store.tables.sending_rules(APP).unwrap().caps;
+        assert_eq!(store.tables.capped(APP, &caps, &set([1])).is_empty(), is_erased);
+    }
+}
+
+fn purge_after(store: &mut Store, ms: u64) {
+    super::caps::pass(store, ms);
+    store.purge();
+    while store.tables.user_index_due().is_some() {
+        store.apply(CommandBody::Audience(AudienceChange::IndexUsers { limit: 100 }));
+    }
+}
+
+fn keyed(names: &[&str], key: &str) -> AcceptPush {
+    let mut push = to_users(names);
+    push.options.collapse_key = Some(key.to_owned());
+    push
+}
+
+#[test]
+fn a_newer_push_with_the_same_key_replaces_the_item_of_a_user_without_a_device() {
+    for others in [0, 300] {
+        let mut store = store(1, 1);
+        let others: Vec<_> = (0..others).map(|n| format!("other-{n}")).collect();
+        let names: Vec<_> = others.iter().map(String::as_str).chain(["ada"]).collect();
+        send(&mut store, keyed(&["ada", "bob", "eva", "kim", "lee", "max"], "score"), Vec::new());
+        store.at_ms += AFTER_MS / 2;
+        send(&mut store, keyed(&names, "score"), Vec::new());
+        send(&mut store, keyed(&["bob"], "weather"), Vec::new());
+        super::send(&mut store, keyed(&["eva"], "score"), Vec::new());
+        send(&mut store, keyed(&["kim"], "score"), vec![news()]);
+        let recalled = send(&mut store, keyed(&["lee"], "score"), Vec::new());
+        store.apply(CommandBody::CancelPush { app: APP, push: recalled, in_flight: set([]) });
+        let later = planned(keyed(&["max"], "score"), store.at_ms + HOUR_MS, Pace::AtOnce);
+        send(&mut store, later.clone(), vec![AcceptOption::LateAudience]);
+        send(&mut store, later, Vec::new());
+        assert_eq!(items_after(&mut store, AFTER_MS / 2), ["bob!", "eva!", "kim!", "lee!", "max!"]);
+        assert!(items_after(&mut store, AFTER_MS / 2).contains(&"ada!".to_owned()));
+
+        items_after(&mut store, HOUR_MS);
+        items_after(&mut store, AFTER_MS);
+        purge_after(&mut store, 72 * HOUR_MS);
+        assert_eq!(store.tables.rows_containing("score").unwrap(), [[0; 0]; 0]);
+    }
+}
+
+#[test]
+fn a_scheduled_push_keeps_its_item_despite_a_push_that_was_accepted_later_and_released_earlier() {
+    for options in [vec![], vec![AcceptOption::LateAudience]] {
+        let mut store = store(1, 1);
+        let scheduled = planned(keyed(&["ada"], "order"), store.at_ms + HOUR_MS, Pace::AtOnce);
+        send(&mut store, scheduled, options);
+        send(&mut store, keyed(&["ada"], "order"), Vec::new());
+        let items = [AFTER_MS, HOUR_MS - AFTER_MS, AFTER_MS].map(|ms| items_after(&mut store, ms).len());
+        assert_eq!(items, [1, 0, 1]);
+    }
+}
+
+#[test]
+fn a_capped_push_does_not_replace_the_item_of_a_user_who_has_signed_out() {
+    let mut store = store(1, 1);
+    store.apply(set_cap(1, 86_400));
+    for _ in 0..2 {
+        send(&mut store, keyed(&["u0"], "score"), vec![news()]);
+    }
+    store.apply(set_alias([1], "next"));
+    assert_eq!(items_after(&mut store, AFTER_MS), ["u0!"]);
+}

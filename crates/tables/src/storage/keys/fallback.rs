@@ -156,6 +156,11 @@ pub(crate) fn named_users(push: PushId, ordinal: u32) -> Key {
     Builder(fallback_per_user(push)).u32(ordinal).done()
 }
 
+/// (app, collapse key, hash or bucket, push) → the hashes of users whom a push with this key names.
+pub(crate) fn keyed_name(app: AppId, key: &str, row: u64, push: PushId) -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(8).u32(app.0).text(key).u64(row).u64(push.0).done()
+}
+
 /// Exists once any terminal or app has had quiet hours.
 pub(crate) fn has_quiet_hours() -> Key {
     Builder::new(tag::QUIET_HOURS).done()
