@@ -188,7 +188,12 @@ impl ControlHandle {
 
     /// Returns all edges that have not been declared dead.
     pub async fn edge_infos(&self) -> Vec<EdgeInfo> {
-        self.ask(Question::Edges).await.unwrap_or_default()
+        self.known_edges().await.unwrap_or_default()
+    }
+
+    /// Like [`Self::edge_infos`], but `None` if this node does not lead.
+    pub async fn known_edges(&self) -> Option<Vec<EdgeInfo>> {
+        self.ask(Question::Edges).await
     }
 
     /// How far the drains and the rebalance are.

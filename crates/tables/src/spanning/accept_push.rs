@@ -38,6 +38,11 @@ impl Tables {
     pub fn knows_key(&self, app: AppId, key: &str) -> bool {
         self.ask(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
     }
+
+    /// Returns whether any app has ever sent a template.
+    pub fn has_templates(&self) -> bool {
+        self.ask(|view| Ok(view.get(&keys::has_templates())?.is_some()))
+    }
 }
 
 pub(crate) fn accept(
@@ -138,6 +143,9 @@ pub(crate) fn accept_with(
     let applied =
         if is_now_or_never { accept_now(txn, push, call)? } else { accept_as(txn, None, push, call)? };
     let Applied::Accepted { push, repeated: false, .. } = applied else { return Ok(applied) };
+    if is_template {
+        txn.put(keys::has_templates(), &());
+    }
     if let Some(push_labels) = push_labels {
         labels::attach(txn, app, push, &push_labels);
     }
