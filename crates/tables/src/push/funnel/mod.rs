@@ -9,7 +9,7 @@ mod users;
 use std::collections::BTreeMap;
 
 use cluster_proto::{AppId, PushId, campaign::PushLabel, totals::TotalsRow};
-use roaring::RoaringBitmap;
+use roaring::{MultiOps as _, RoaringBitmap};
 
 pub use self::stages::FunnelCounts;
 use self::{stages::Stages, users::UserStages};
@@ -22,6 +22,8 @@ use crate::{
 
 /// The ids of a campaign are read in pages of this length.
 const PAGE_LEN: usize = 10_000;
+/// The row of the terminals to which a push with variants was not released. No variant can have this name.
+const UNASSIGNED: &str = "(unassigned)";
 /// The order of [`TotalsRow::rows`].
 const ROWS_OF_TOTALS: [FunnelBy; 3] = [FunnelBy::Language, FunnelBy::Channel, FunnelBy::Variant];
 /// Totals have this many rows of one kind, and one for all others. Apply depends on this.
@@ -126,7 +128,14 @@ fn groups(
     let mut groups = match by {
         FunnelBy::Terminal | FunnelBy::User => Vec::new(),
         FunnelBy::Channel => channels::of(tables, push.id, stages)?,
-        FunnelBy::Variant => variants::by_name(tables, push, &stages.audience())?,
+        FunnelBy::Variant => {
+            let mut groups = variants::by_name(tables, push, &stages.audience())?;
+            if !groups.is_empty() {
+                let assigned = groups.iter().map(|(_, group)| group).union();
+                groups.push((UNASSIGNED.to_owned(), stages.audience() - assigned));
+            }
+            groups
+        }
         FunnelBy::Language => texts::by_language(tables, push)?
             .into_iter()
             .map(|(language, group)| (language.unwrap_or_else(|| "default".to_owned()), group))
