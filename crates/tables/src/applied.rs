@@ -301,7 +301,10 @@ pub enum Refusal {
     #[error("merging would give the terminal {0:?} too many tags: remove some of its tags first")]
     TooManyMergedTags(String),
     /// This user's record would have more than the maximum number of tags.
-    #[error("the user {0:?} would have too many tags: remove some with `carillon user set --remove-tag`")]
+    #[error(
+        "the user {0:?} would have more than {max} tags: remove some with `carillon user set --remove-tag`",
+        max = cluster_proto::limits::TAGS_MAX
+    )]
     TooManyUserTags(String),
     /// The app has the maximum number of distinct quiet hours that are not on quarter hours.
     #[error(
