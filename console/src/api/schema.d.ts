@@ -2831,6 +2831,11 @@ export interface components {
             sample?: number;
             /** @description As in `PushRequest`. */
             skipUnknown?: boolean;
+            /**
+             * @description A template to check against the audience. The call fails if `Push` would refuse its texts. Its app and audience are
+             *     ignored.
+             */
+            template?: components["schemas"]["PushRequest"];
             /** @description Needed if the audience uses `topic`. */
             topic?: string;
         };
@@ -2846,6 +2851,11 @@ export interface components {
              * @description How many of the others belong to users who have reached a frequency cap of the category.
              */
             capped?: string;
+            /**
+             * Format: uint64
+             * @description How many of the users whom the audience names have no device, and have reached one of these caps.
+             */
+            cappedWithoutDevice?: string;
             /** @description The caps of the category, as in `SendingRules`. */
             caps?: string;
             /**
@@ -6091,6 +6101,8 @@ export interface operations {
                 after?: string;
                 /** @description The maximum number of users, up to 1,000. 0 means 1,000. */
                 limit?: number;
+                /** @description Also lists the users who have a record and no device. */
+                withRecords?: boolean;
             };
             header?: never;
             path?: never;

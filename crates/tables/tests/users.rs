@@ -212,7 +212,7 @@ fn old_aliases_are_indexed_in_steps_while_they_change_and_users_are_refused_unti
     assert_eq!(select(&store, "users(all)"), Err(Refusal::UsersNotIndexed));
     let mut store = store.reopened();
     finish_indexing(&mut store);
-    let aliases = store.tables.aliases(APP, "", "", 9_999).unwrap().aliases;
+    let aliases = store.tables.aliases(APP, ("", false), "", 9_999).unwrap().aliases;
     assert_eq!(aliases.len(), 2_200);
     let unusual: Vec<_> = aliases.iter().filter(|it| it.1 != 2).map(|it| (it.0.as_str(), it.1)).collect();
     assert_eq!(unusual, [("u1", 1), ("u2199", 1), ("u2200", 4)]);
@@ -235,7 +235,7 @@ fn users_are_listed_in_pages_without_those_who_have_no_device() {
     let mut store = store(25);
     push(&mut store, "all");
     set_alias(&mut store, 25, "");
-    let page = |after: &str| store.tables.aliases(APP, "u1", after, 3).unwrap();
+    let page = |after: &str| store.tables.aliases(APP, ("u1", false), after, 3).unwrap();
     assert_eq!((page("").aliases.len(), page("").next), (3, Some("u11".to_owned())));
     assert_eq!((page("u11").aliases, page("u11").next), (vec![("u12".to_owned(), 2)], None));
     assert!(page("z").aliases.is_empty());

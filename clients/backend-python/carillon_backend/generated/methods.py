@@ -734,7 +734,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     "Device": {"address": "DeviceAddress", "record": "SetUserRecordRequest", "tags": "map:TagValues"},
     "DeviceAddress": {},
     "DiscardFallbackResponse": {"items": "int64"},
-    "DryRunResponse": {"audience": "int64", "capped": "int64", "optedOut": "int64"},
+    "DryRunResponse": {"audience": "int64", "capped": "int64", "cappedWithoutDevice": "int64", "optedOut": "int64"},
     "EraseUserResponse": {"deletedDevices": "int64"},
     "Event": {"atMs": "int64", "edge": "int64", "id": "int64", "payload": "bytes", "properties": "Properties"},
     "EventChoice": {},

@@ -395,6 +395,8 @@ class DryRunResponse(TypedDict):
     """The number of terminals."""
     capped: int
     """How many of the others belong to users who have reached a frequency cap of the category."""
+    capped_without_device: int
+    """How many of the users whom the audience names have no device, and have reached one of these caps."""
     caps: str
     """The caps of the category, as in `SendingRules`."""
     opted_out: int
@@ -1616,6 +1618,8 @@ class TerminalsListAliases(TypedDict):
     """The maximum number of users, up to 1,000. 0 means 1,000."""
     prefix: NotRequired[str]
     """Only the aliases that begin with this."""
+    with_records: NotRequired[bool]
+    """Also lists the users who have a record and no device."""
 
 
 class TerminalsListListeners(TypedDict):
@@ -3705,6 +3709,11 @@ class PushesDryRun(TypedDict):
     """How many terminal ids to return, at most 1,000."""
     skip_unknown: NotRequired[bool]
     """As in `PushRequest`."""
+    template: NotRequired[PushRequest]
+    """
+    A template to check against the audience. The call fails if `Push` would refuse its texts. Its app and audience are
+    ignored.
+    """
     topic: NotRequired[str]
     """Needed if the audience uses `topic`."""
 

@@ -831,6 +831,8 @@ export interface components {
       audience: number;
       /** @description How many of the others belong to users who have reached a frequency cap of the category. */
       capped: number;
+      /** @description How many of the users whom the audience names have no device, and have reached one of these caps. */
+      cappedWithoutDevice: number;
       /** @description The caps of the category, as in `SendingRules`. */
       caps: string;
       /** @description How many terminals of the audience have opted out, so that the push would be dropped for them. */
@@ -2138,6 +2140,11 @@ export interface components {
       sample?: number;
       /** @description As in `PushRequest`. */
       skipUnknown?: boolean;
+      /**
+       * @description A template to check against the audience. The call fails if `Push` would refuse its texts. Its app and audience are
+       *     ignored.
+       */
+      template?: components['schemas']['PushRequest'];
       /** @description Needed if the audience uses `topic`. */
       topic?: string;
     };
@@ -3013,6 +3020,8 @@ export interface components {
       limit?: number;
       /** @description Only the aliases that begin with this. */
       prefix?: string;
+      /** @description Also lists the users who have a record and no device. */
+      withRecords?: boolean;
     };
     TerminalsListListeners: Record<string, never>;
     TerminalsListPage: {

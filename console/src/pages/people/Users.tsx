@@ -21,7 +21,7 @@ export function Users() {
   const { prefix } = useRoute().query;
   const read: ReadPage<ListedAlias> = async (after, signal, limit) => {
     const { aliases, next } = await answer(
-      api.GET('/v1/aliases', { params: { query: { app, prefix, after, limit } }, signal }),
+      api.GET('/v1/aliases', { params: { query: { app, prefix, after, limit, withRecords: true } }, signal }),
     );
     return { rows: aliases, next };
   };

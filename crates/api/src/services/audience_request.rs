@@ -65,6 +65,21 @@ pub(super) fn tag_warnings(tables: &Tables, app: AppId, audience: &Audience) -> 
     tables.unknown_tag_keys(app, audience).into_iter().map(warning).collect()
 }
 
+/// Warns if an audience selects by a campaign some of whose pushes are purged.
+pub(super) fn purge_warning(tables: &Tables, app: AppId, audience: &Audience) -> Option<String> {
+    if !audience.mentions(&|part| matches!(part, Audience::Campaign(..))) {
+        return None;
+    }
+    audience.leaves().into_iter().find_map(|leaf| {
+        let Audience::Campaign(label, _) = leaf else { return None };
+        Some(format!(
+            "{} pushes of {label} are no longer stored, so the audience does not know who received or opened them: \
+             remind within push.retention",
+            tables.totals(app, label)?.pushes
+        ))
+    })
+}
+
 /// Reads a tree of messages, as long as there are no more than an expression may have parts: a request has room for
 /// millions.
 struct Reader {

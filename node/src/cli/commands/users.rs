@@ -24,6 +24,9 @@ pub(super) struct UsersArgs {
     /// Maximum number of users to list; 0 lists all
     #[arg(long, value_name = "N", default_value_t = 100, default_value_if("csv", "true", "0"))]
     limit: u32,
+    /// Also list the users who have a record and no device
+    #[arg(long)]
+    with_records: bool,
     #[command(flatten)]
     pub shared: ClientArgs,
 }
@@ -35,6 +38,7 @@ pub(super) async fn list(args: UsersArgs, client: &mut Client, out: &mut Out) ->
         prefix: args.prefix.unwrap_or_default(),
         after: args.after.unwrap_or_default(),
         limit: limit.min(PAGE_LEN),
+        with_records: args.with_records,
     };
     let mut page = client.call(request.clone(), rpc!(terminals.list_aliases)).await?;
     let (mut table, mut listed) = (Table::new(&["USER", "DEVICES"]), 0);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use harness::{client::Client, eventually};
+use harness::{client::Client, cluster::find_binary, eventually, released};
 use serde_json::{Value, json};
 
 use crate::{backup::site::Site, receiver::Receiver};
@@ -54,9 +54,16 @@ fn each_terminal_gets_a_template_with_its_own_values_and_in_order() {
     assert_refused(&site, "push --to topic --template --title Hi", "subscribers");
     assert_refused(
         &site,
-        "push --to user:eva --wait-for-device --template --title {{name}}",
+        "push --to user:eva --wait-for-device --template --title Hi-{{name}}",
         "without a device",
     );
+    let line =
+        "push --to all --template --title Hi --wake --wake-override fcm={\"data\":{\"a\":\"{{name}}\"}}";
+    assert_refused(&site, line, "remove its variables");
+    assert_refused(&site, "push --to user:ada --template --title {{name|}}", "the title would be empty");
+    assert_refused(&site, "push --to all --template --title Hi-{{name}} --dry-run", "1 of 3 terminals lack");
+    assert_refused(&site, "push --to all --template --title Hi-{{name --dry-run", "at character 4");
+    assert_eq!(site.json("push --to user:ada --template --title Hi-{{name}} --dry-run")["audience"], 2);
     site.ok("push --to user:ada --template --title Hi-{{name}}");
 }
 
@@ -100,4 +107,62 @@ fn an_unreached_user_gives_one_item_with_their_variant_language_and_values() {
     assert_eq!(site.json(&format!("status {push}"))["fallback"]["handed_over"], 2);
     let rows = site.json("status --label campaign=sale --by variant")["rows"].take();
     assert_eq!(rows.as_array().unwrap().last().unwrap()["audience"], 3);
+}
+
+#[test]
+fn lists_and_funnels_leave_nobody_out() {
+    let site = start(1);
+    site.ok("user set eva --language es");
+    let listed = |flag: &str| site.json(&format!("users{flag}"))["users"].as_array().unwrap().len();
+    assert_eq!(["", " --with-records"].map(listed), [2, 3]);
+
+    let unfilled = site.run(r#"push --to user:bob --title T --texts {"es":{"title":"{{name}}"}}"#);
+    assert!(String::from_utf8_lossy(&unfilled.stderr).contains("sent as written"), "{unfilled:?}");
+    site.ok("opt-out add --alias bob");
+    assert_refused(&site, "push --to all --title T --variants []", "variants");
+    let push = site.json(r#"push --to all --title T --variants [{"name":"a"},{"name":"b"}]"#)["push"].take();
+    let rows = site.json(&format!("status {push} --by variant"))["rows"].take();
+    assert!(
+        rows.as_array().unwrap().iter().any(|row| row["name"] == "(unassigned)" && row["audience"] == 1),
+        "{rows}"
+    );
+
+    let table = site.ok("pushes --user ada");
+    let [header, row] = [0, 1].map(|at| table.lines().nth(at).unwrap());
+    assert!(row[header.find("TERMINAL").unwrap()..].starts_with("pending"), "{table}");
+}
+
+#[test]
+fn a_reminder_warns_that_pushes_of_its_campaign_are_purged() {
+    let site = start(1);
+    site.ok("cluster settings --retention 1s");
+    site.ok("push --to user:bob --title T --label campaign=sale --ttl 1s");
+    site.ok("push --to user:ada --title T --label campaign=sale");
+    eventually("a push is purged", || site.json("status --label campaign=sale")["purged_pushes"] == 1);
+    for flag in ["", " --dry-run"] {
+        let output = site.run(&format!("push --to pending:campaign=sale --title T{flag}"));
+        assert!(String::from_utf8_lossy(&output.stderr).contains("no longer stored"), "{output:?}");
+    }
+}
+
+#[test]
+fn an_older_edge_never_serves_a_cluster_with_templates() {
+    let Some(old) = released::all().unwrap().pop() else { return };
+    let mut site = Site::start_of(old, 1, 1);
+    let restart = |site: &mut Site, id| {
+        site.runtime.block_on(site.cluster.node(id).stop()).unwrap();
+        site.cluster.node(id).set_binary(&find_binary().unwrap());
+        site.launch(id);
+        site.wait_ready(id);
+    };
+    restart(&mut site, 1);
+    site.called = Some(1);
+    let (login, line) = (site.login("tv"), "push --to all --template --title Hi-{{name|you}}");
+    eventually("the edge is named", || String::from_utf8_lossy(&site.run(line).stderr).contains("unfilled"));
+    site.runtime.block_on(site.cluster.node(2).stop()).unwrap();
+    eventually("the template is accepted", || site.run(line).status.success());
+    site.launch(2);
+    eventually("the edge is refused", || site.log(2).contains("templates unfilled"));
+    restart(&mut site, 2);
+    assert_eq!(notification(&mut site.connect(2, &login).0)["title"], "Hi-you");
 }

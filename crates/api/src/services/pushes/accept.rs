@@ -111,7 +111,14 @@ impl<'a> Round<'a> {
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
         let mut warnings =
             spelling::of_push(&self.services.tables, app, &accept.audience, AcceptOption::labels(&options));
-        warnings.extend(wake_warning.into_iter().chain(super::template::warning(&accept)).map(str::to_owned));
+        warnings.extend(crate::services::audience_request::purge_warning(
+            &self.services.tables,
+            app,
+            &accept.audience,
+        ));
+        warnings.extend(
+            wake_warning.into_iter().chain(super::template::warning(&accept, &options)).map(str::to_owned),
+        );
         if app_has_quiet_hours {
             warnings.extend(self.services.quiet_hours_warning(&accept, &options));
         }

@@ -85,10 +85,11 @@ impl Pushes for Services {
         request: Request<admin::DryRunRequest>,
     ) -> Result<Response<admin::DryRunResponse>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        let request = request.into_inner();
+        let mut request = request.into_inner();
         let name = validate::app_name(&request.app);
         caller.in_app(name)?;
         let app = self.app(name).await?;
+        let template = request.template.take().map(|push| (push, request.audience.clone()));
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let category = super::category::read(&request.category)?;
         let mut trial = request::trial(request)?;
@@ -100,6 +101,12 @@ impl Pushes for Services {
         category.iter().try_for_each(|name| super::sending::check_declared(&rules, "category", name))?;
         let caps = category.as_deref().map(|name| rules.caps_of(name)).unwrap_or_default();
         let mut warnings = super::spelling::of_push(&self.tables, app, &trial.audience, None);
+        warnings.extend(super::audience_request::purge_warning(&self.tables, app, &trial.audience));
+        if let Some((push, audience)) = template {
+            let push = admin::PushRequest { audience, ..push };
+            self.try_template(app, push, &trial.audience).await?;
+        }
+        let users = if caps.is_empty() { Default::default() } else { tables::named_users(&trial.audience) };
         let audience = trial.audience.clone();
         warnings.extend(
             self.read_long(move |tables| super::audience_request::tag_warnings(tables, app, &audience))
@@ -121,6 +128,7 @@ impl Pushes for Services {
                 opted_out: opted_out.len(),
                 capped: tables.capped(app, &caps, &(meant - &opted_out)).len(),
                 caps: super::sending::joined(&caps),
+                capped_without_device: tables.capped_without_device(app, &caps, &users),
             }
         });
         answer.await.map(Response::new)

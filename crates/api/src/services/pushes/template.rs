@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    Audience, Level,
+    AppId, Audience, Level, Qos,
     command::{AcceptOption, AcceptPush},
     limits::INLINE_PAYLOAD_LEN_MAX,
     wake::NOTIFICATION_TYPE,
@@ -11,12 +12,14 @@ use cluster_proto::{
 use tonic::Status;
 use wake::template::Template;
 
+use super::request::{self, PushLimits};
 use crate::{
     reason::Reason,
     services::{
         Services,
         validate::{too_much, wrong},
     },
+    status,
 };
 
 /// Up to this many terminals are read one by one, because the index of a tag may have many more values.
@@ -27,6 +30,21 @@ const REQUIRED_MAX: usize = 32;
 type Tags = Vec<(String, String)>;
 
 impl Services {
+    /// Checks the template of a dry run. `audience` is that of the request, with the app's rule for unknown ids.
+    pub(super) async fn try_template(
+        &self,
+        app: AppId,
+        request: admin::PushRequest,
+        audience: &Audience,
+    ) -> Result<(), Status> {
+        let mut request = admin::PushRequest { template: true, idempotency_key: String::new(), ..request };
+        let ttl_max = self.ttl_max.get();
+        let limits = PushLimits { ttl_default: ttl_max, ttl_max, qos_default: Qos::AtLeastOnce };
+        let options = request::accept_options(&request)?;
+        let push = request::push(&mut request, app, limits, self.authorizer.now_ms())?;
+        self.check_template(&AcceptPush { audience: audience.clone(), ..push }, &options).await
+    }
+
     pub(super) async fn check_template(
         &self,
         push: &AcceptPush,
@@ -37,12 +55,8 @@ impl Services {
             return Err(wrong(Reason::FieldsConflict, "template", why));
         }
         let required = required_keys(push, options)?;
-        if let Some(edge) =
-            self.control.edge_infos().await.iter().find(|edge| edge.linked && edge.level < Level::V0_4)
-        {
-            let why =
-                format!("node {} would deliver a template unfilled: upgrade that edge first", edge.node.0);
-            return self.refuse_unless_repeated(push, Reason::UpgradeUnfinished.status(why)).await;
+        if !self.tables.has_templates() {
+            self.check_edges_fill().await?;
         }
         if required.is_empty() {
             return Ok(());
@@ -54,7 +68,7 @@ impl Services {
             let lacks = |(_, tags): &&(String, Tags)| !has_value(tags, &key);
             if let Some((user, _)) = without_device.iter().find(lacks) {
                 let why = format!(
-                    "{} users without a device, such as {user:?}, lack the tag {key:?}: give a default, as in \
+                    "users without a device lack the tag {key:?} ({} in all, such as {user:?}): give a default, as in \
                      {{{{{key}|TEXT}}}}, or set the tag with `carillon user set`",
                     without_device.iter().filter(lacks).count()
                 );
@@ -80,6 +94,20 @@ impl Services {
             }
         }
         Ok(())
+    }
+
+    /// The first template excludes older edges for good, so none may be serving terminals.
+    async fn check_edges_fill(&self) -> Result<(), Status> {
+        let edges = self.control.known_edges().await.ok_or_else(status::presence_unknown)?;
+        match edges.iter().filter(|edge| edge.level < Level::V0_4).max_by_key(|edge| edge.linked) {
+            Some(edge) if edge.linked => Err(Reason::UpgradeUnfinished.status(format!(
+                "node {} would deliver a template unfilled: upgrade that edge first",
+                edge.node.0
+            ))),
+            // The leader learns an edge's level when the edge links.
+            Some(_) => Err(status::presence_unknown()),
+            None => Ok(()),
+        }
     }
 
     /// Returns the named users who have no device, with their records' tags, if the push can still reach them.
@@ -108,7 +136,7 @@ impl Services {
 }
 
 fn has_value(tags: &Tags, key: &str) -> bool {
-    tags.iter().any(|(other, value)| other == key && !value.is_empty())
+    tags.iter().any(|(other, value)| other == key && !value.trim().is_empty())
 }
 
 /// Parses every text, and returns the keys that lack a default somewhere.
@@ -127,15 +155,26 @@ fn required_keys(push: &AcceptPush, options: &[AcceptOption]) -> Result<BTreeSet
                     texts.push((format!("variants[{at}].{member}{}", text.language), &text.payload));
                 }
             }
+            AcceptOption::Wake(wake) if wake.placeholder.contains("{{") => {
+                return Err(unfilled("wake.placeholder"));
+            }
+            AcceptOption::WakeOverrides(all) if all.0.iter().any(|(_, json)| json.contains("{{")) => {
+                return Err(unfilled("wake.overrides"));
+            }
             _ => {}
         }
     }
+    let is_notification = push.message.properties.content_type.as_deref() == Some(NOTIFICATION_TYPE);
     let mut required = BTreeSet::new();
     for (field, payload) in texts {
         if payload.len() > INLINE_PAYLOAD_LEN_MAX {
             return Err(too_much(&field, payload.len(), INLINE_PAYLOAD_LEN_MAX, "bytes in a template"));
         }
         let template = Template::parse(payload).map_err(|why| wrong(Reason::FieldInvalid, &field, why))?;
+        if is_notification && loses_title(&template) {
+            let why = "the title would be empty for a terminal without the tag: add text, or a default as in {{key|TEXT}}";
+            return Err(wrong(Reason::FieldInvalid, &field, why));
+        }
         required.extend(
             template
                 .keys()
@@ -150,12 +189,25 @@ fn required_keys(push: &AcceptPush, options: &[AcceptOption]) -> Result<BTreeSet
     }
 }
 
+fn unfilled(field: &str) -> Status {
+    wrong(Reason::FieldInvalid, field, "this text is the same for all terminals: remove its variables")
+}
+
+/// No device shows a notification without a title, and a terminal can lose any tag after the push is accepted.
+fn loses_title(template: &Template<'_>) -> bool {
+    let filled = serde_json::from_str::<serde_json::Value>(&template.fill(&[])).unwrap_or_default();
+    filled["title"].as_str().is_some_and(|title| title.trim().is_empty())
+}
+
 /// Warns of a notification that looks like a template, but is none.
-pub(super) fn warning(push: &AcceptPush) -> Option<&'static str> {
+pub(super) fn warning(push: &AcceptPush, options: &[AcceptOption]) -> Option<&'static str> {
     let message = &push.message;
     let is_suspect = message.properties.content_type.as_deref() == Some(NOTIFICATION_TYPE)
         && !message.is_template()
-        && message.payload.array_windows().any(|pair| pair == b"{{");
+        && AcceptOption::texts(options)
+            .map(|text| &text.payload)
+            .chain([&message.payload])
+            .any(|payload| payload.array_windows().any(|pair| pair == b"{{"));
     is_suspect
         .then_some("{{…}} is sent as written: set template (--template) to fill it from each terminal's tags")
 }

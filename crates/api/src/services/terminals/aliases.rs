@@ -17,7 +17,9 @@ impl Services {
     ) -> Result<admin::AliasesPage, Status> {
         let limit = page::ask_one_more(&mut request.limit)?;
         self.linearize().await?;
-        let page = self.read_long(move |tables| tables.aliases(app, &request.prefix, &request.after, limit));
+        let page = self.read_long(move |tables| {
+            tables.aliases(app, (&request.prefix, request.with_records), &request.after, limit)
+        });
         let page = page.await?.map_err(|refusal| status::refusal(&refusal))?;
         let aliases = page.aliases.into_iter().map(|(alias, devices)| admin::ListedAlias { alias, devices });
         Ok(admin::AliasesPage { aliases: aliases.collect(), next: page.next.unwrap_or_default() })

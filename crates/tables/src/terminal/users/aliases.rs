@@ -43,8 +43,14 @@ impl Tables {
         })
     }
 
-    /// Lists the aliases that begin with `prefix` and sort after `after`.
-    pub fn aliases(&self, app: AppId, prefix: &str, after: &str, limit: usize) -> Result<AliasPage, Refusal> {
+    /// Lists the aliases that begin with `prefix`, sort after `after`, and have a device or, `with_records`, a record.
+    pub fn aliases(
+        &self,
+        app: AppId,
+        (prefix, with_records): (&str, bool),
+        after: &str,
+        limit: usize,
+    ) -> Result<AliasPage, Refusal> {
         let (all, prefix) = (keys::alias(app, ""), keys::alias(app, prefix));
         let end = keys::prefix_end(&prefix);
         let from = keys::after(keys::alias(app, after)).clamp(prefix, end.clone());
@@ -61,7 +67,7 @@ impl Tables {
                 let alias = key.get(all.len()..).and_then(|alias| str::from_utf8(alias).ok());
                 let alias = alias.ok_or_else(|| StoreError::damaged("alias", key))?;
                 let devices = AliasRow::decode(key, bytes)?.devices;
-                if devices > 0 {
+                if devices > 0 || (with_records && tables.get(&keys::record(app, alias))?.is_some()) {
                     page.aliases.push((alias.to_owned(), devices));
                 }
                 last = Some(alias.to_owned());

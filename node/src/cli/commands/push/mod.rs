@@ -85,26 +85,43 @@ pub(super) async fn run(args: PushArgs, client: &mut Client, out: &mut Out) -> R
 
 async fn dry_run(args: PushOptions, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     level::require_level_8(&[("--category", args.category.is_some())], client).await?;
-    let request = admin::DryRunRequest {
+    let mut request = admin::DryRunRequest {
         app: client.app.clone(),
-        audience: args.to,
-        topic: args.topic.unwrap_or_default(),
+        audience: args.to.clone(),
+        topic: args.topic.clone().unwrap_or_default(),
         sample: SAMPLE,
-        category: args.category.unwrap_or_default(),
+        category: args.category.clone().unwrap_or_default(),
         refuse_unknown: args.refuse_unknown,
         skip_unknown: args.skip_unknown,
+        template: None,
     };
-    let admin::DryRunResponse { audience, sample, unknown, opted_out, warnings, capped, caps } =
-        client.call(request, rpc!(pushes.dry_run)).await?;
+    if args.template {
+        request.template = Some(admin::PushRequest { audience: None, ..args.into_request(&client.app)? });
+        level::check_pushes(&request.template, client).await?;
+    }
+    let admin::DryRunResponse {
+        audience,
+        sample,
+        unknown,
+        opted_out,
+        warnings,
+        capped,
+        caps,
+        capped_without_device,
+    } = client.call(request, rpc!(pushes.dry_run)).await?;
     warn(&warnings);
     out.result(
-        &json!({ "audience": audience, "sample": sample, "unknown": unknown, "opted_out": opted_out, "capped": capped }),
+        &json!({ "audience": audience, "sample": sample, "unknown": unknown, "opted_out": opted_out, "capped": capped, "capped_without_device": capped_without_device }),
         || {
             let s = if audience == 1 { "" } else { "s" };
             let named: String = sample.iter().map(|id| format!("\n  {id}")).collect();
             let more = if audience > sample.len() as u64 { "\n  …" } else { "" };
             let out = if opted_out > 0 { format!("\nopted out: {opted_out} of them") } else { String::new() };
-            let caps = if caps.is_empty() { caps } else { format!("\ncapped by {caps}: {capped} of them") };
+            let caps = match capped_without_device {
+                _ if caps.is_empty() => caps,
+                0 => format!("\ncapped by {caps}: {capped} of them"),
+                users => format!("\ncapped by {caps}: {capped} of them, and users without a device: {users}"),
+            };
             format!(
                 "dry run: the push would go to {audience} terminal{s}{named}{more}{out}{caps}{}",
                 left_out(&unknown)

@@ -110,7 +110,7 @@ pub(super) struct PushOptions {
     /// Fill {{key}} and {{key|default}} in all texts from each terminal's tags
     #[arg(long)]
     #[serde(default)]
-    template: bool,
+    pub template: bool,
     /// Split the users among variants, as JSON or in a file: `[{"name": "a"}, {"name": "b", "text": {"title": "Hi"}}]`
     ///
     /// A variant has a name, and may have a percent, a text and its texts, written as for --texts. Without a text, it has
