@@ -2,6 +2,7 @@
 
 use std::{fs, io::Read as _, path::Path};
 
+use cluster_proto::NodeId;
 use flate2::read::GzDecoder;
 use harness::eventually;
 
@@ -31,6 +32,14 @@ fn traces(dir: &Path) -> Vec<String> {
     found
 }
 
+/// Returns the log entries and rows of a stopped node that contain the name or the secret, after decompression.
+fn stored(dir: &Path, id: u64) -> Vec<String> {
+    [NAME, SECRET]
+        .iter()
+        .flat_map(|text| raft_store::search_data_dir(dir, NodeId(id), text).unwrap())
+        .collect()
+}
+
 #[test]
 fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_new_backup() {
     let mut site = start(3);
@@ -39,6 +48,7 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
     site.ok(&format!("user set {NAME} --tag note={SECRET}"));
     site.ok(&format!("terminal update --where terminal:phone --alias {NAME}"));
     site.ok(&format!("audience save vip alias:{NAME},bob"));
+    site.ok(&format!("opt-out remove --alias {NAME}"));
     let mut phone = site.connect(1, &site.login("phone")).0;
     site.ok(&format!(
         "push --to user:{NAME} --title {SECRET} --label campaign=sale --idempotency-key {NAME}"
@@ -60,6 +70,15 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
     });
     let data = [1, 2, 3].map(|id| site.dir.join(format!("node-{id}/data")));
     eventually("every replica has the user", || data.iter().all(|dir| !traces(dir).is_empty()));
+
+    site.runtime.block_on(site.cluster.node(3).stop()).unwrap();
+    let before = stored(&data[2], 3);
+    assert!(
+        ["log entry", "row"].iter().all(|kind| before.iter().any(|it| it.starts_with(kind))),
+        "{before:?}"
+    );
+    site.launch(3);
+    site.wait_ready(3);
 
     assert_eq!(site.json(&format!("user erase {NAME}"))["deleted_devices"], 1);
     let check_responses = |site: &crate::backup::site::Site| {
@@ -85,8 +104,9 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
         .read_to_end(&mut rows)
         .unwrap();
     assert!(!rows.is_empty() && !has_trace(&rows));
-    site.kill(&[1, 2, 3]);
-    for dir in &data {
-        assert_eq!(traces(dir), [""; 0]);
+    // A stop flushes the tables, which have no write-ahead log.
+    (1..=3).for_each(|id| site.runtime.block_on(site.cluster.node(id).stop()).unwrap());
+    for (id, dir) in (1..).zip(&data) {
+        assert_eq!([traces(dir), stored(dir, id)].concat(), [""; 0]);
     }
 }
