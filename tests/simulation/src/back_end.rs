@@ -13,7 +13,9 @@ use cluster_proto::{
     fallback::FallbackChange,
     link::UnbindReason,
     login::{LoginChange, Secret},
+    sending::RulesChange,
     sign_in::SignInChange,
+    user::UserChange,
     wake::{NOTIFICATION_TYPE, Service, ServiceRow, WakeChange, WakeOptions},
 };
 use control::machine::{Answer, Question};
@@ -117,6 +119,10 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
         let (url, secret) = ("https://sms.example/".to_owned(), Bytes::from_static(b"secret"));
         let webhook = Webhook { url, secret, expand: false, kinds: Vec::new() };
         bodies.push(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
+    }
+    if profile.has_user_fallbacks {
+        let change = RulesChange { is_fallback_per_user: Some(true), ..RulesChange::default() };
+        bodies.push(CommandBody::User(Box::new(UserChange::SetRules(APP, change))));
     }
     bodies
 }

@@ -8,6 +8,7 @@ use cluster_proto::{
         AcceptOption, AcceptPush, AudienceChange, IdempotencyKey, IfPast, LocalTime, PushOptions,
         TerminalChange, Translation, ZoneGroup, ZoneHash,
     },
+    fallback::{FallbackOptions, Unless},
     link::{AppReceipts, PushName},
     profile::ProfileChange,
     sending::{Cap, RulesChange},
@@ -23,7 +24,7 @@ use crate::{
     message::{self, Key, alias},
     plan::{
         operation::{PeopleOp, PersonalPush},
-        people::{CAP, LANGUAGES, TOPIC, ZONES},
+        people::{CAP, GUEST, LANGUAGES, TOPIC, ZONES},
     },
 };
 
@@ -69,6 +70,9 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
                 RulesChange { caps, ..RulesChange::default() },
             )))
         }
+        PeopleOp::Open { .. } if cx.profile.has_user_fallbacks && number % 8 == 5 => {
+            CommandBody::User(Box::new(UserChange::Erase(APP, GUEST.to_owned())))
+        }
         PeopleOp::Open { terminal } if number % 4 == 2 => {
             let change =
                 RecordChange { set: vec![("user".to_owned(), alias(terminal))], ..RecordChange::default() };
@@ -92,6 +96,15 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
                 }));
             }
             let mut accept = accept(key, &push);
+            if cx.profile.has_user_fallbacks {
+                options.push(AcceptOption::Fallback(FallbackOptions {
+                    after_ms: 2_000,
+                    unless: Unless::Delivered,
+                }));
+                if push.is_for_present_devices && number.is_multiple_of(2) {
+                    accept.audience = Audience::Aliases(vec![GUEST.to_owned()]);
+                }
+            }
             if number % 4 == 3 && !push.has_texts {
                 let variant = |name: &str| {
                     let text = Translation {

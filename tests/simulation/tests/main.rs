@@ -77,6 +77,14 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 }
 
 #[test]
+fn an_unreached_user_gives_one_fallback_item_and_an_erased_one_none() {
+    assert_reached(
+        (28_000_254..).step_by(20).take(6),
+        &[Branch::UserPosted, Branch::NamePosted, Branch::UserErased],
+    );
+}
+
+#[test]
 fn people_get_one_variant_with_their_own_values_and_no_more_than_their_cap() {
     assert_reached((10_000_454..).step_by(20).take(4), &[Branch::TemplateFilled, Branch::Capped]);
 }

@@ -661,6 +661,7 @@ impl Oracle {
             it.streams.check(&it.ledger, tables)?;
             it.unsent.check(&it.ledger, it.has_phones)?;
             it.check_sent_to_people()?;
+            it.people.check_erased(tables, &mut it.coverage)?;
             it.check_acknowledgements(tables)?;
             it.check_sizes()?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, &it.phones, probe)

@@ -41,6 +41,9 @@ const SETTINGS_FROM: u64 = 12_000_000;
 /// From this seed on, half of the runs with phones import native addresses and use the webhook.
 const IMPORTS_FROM: u64 = 27_000_000;
 
+/// From this seed on, the runs that wake people have a fallback per user, and erase a user.
+const USER_FALLBACKS_FROM: u64 = 28_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -77,6 +80,7 @@ impl Plan {
             profile.add_people();
             if seed >= REGISTRY_FROM && seed % 20 == 14 {
                 profile.add_wakes(random);
+                profile.has_user_fallbacks = seed >= USER_FALLBACKS_FROM;
             }
         } else if matches!(seed % 40, 12 | 28) {
             profile.wait_when_full();

@@ -23,6 +23,8 @@ const NIGHTS: [(u16, u16); 3] = [(0, 1), (1, 2), (0, 2)];
 pub(crate) const MORNING: Micros = 2 * MINUTE;
 /// The most pushes with a category for one user, once a run has set the cap.
 pub(crate) const CAP: u8 = 2;
+/// A user who never has a device.
+pub(crate) const GUEST: &str = "guest-without-device";
 /// The topic of these pushes.
 pub(crate) const TOPIC: &str = "people";
 

@@ -45,6 +45,9 @@ pub(crate) struct Profile {
     /// Phones are imported with native addresses, some use the webhook, and pushes are notifications.
     #[serde(default)]
     pub(crate) has_imports: bool,
+    /// Pushes for people have a fallback per user, and a guest without a device gets some and is erased.
+    #[serde(default)]
+    pub(crate) has_user_fallbacks: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
     /// If set, the leader restores a resume item by item, with up to this much time between two steps.
@@ -174,6 +177,7 @@ impl Profile {
             waits_when_full: false,
             has_copies: false,
             has_imports: false,
+            has_user_fallbacks: false,
             wake_failure_percent: 0,
             resume_step: None,
         }

@@ -1,5 +1,6 @@
 //! Checks the runs with people. Their pushes are not in the ledger, whose rules assume one user and one text.
 
+mod fallback;
 mod opt_outs;
 mod order;
 mod persons;
@@ -35,7 +36,7 @@ use crate::{
     coverage::Branch,
     event::{Conn, Handed},
     message::{self, Key, PADDING, SENDER},
-    plan::people::{CAP, MINUTE, TOPIC},
+    plan::people::{CAP, GUEST, MINUTE, TOPIC},
     scheduler::Micros,
 };
 
@@ -51,6 +52,7 @@ pub(super) struct People {
     /// A push that waited for a device may then be released some entries after the sign-in.
     has_small_steps: bool,
     has_cap: bool,
+    fallbacks: fallback::Fallbacks,
     readiness: opt_outs::Readiness,
 }
 
@@ -62,6 +64,7 @@ impl People {
             pushes: BTreeMap::new(),
             has_small_steps,
             has_cap: false,
+            fallbacks: fallback::Fallbacks::default(),
             readiness: opt_outs::Readiness::default(),
         }
     }
@@ -73,10 +76,11 @@ impl People {
 
     /// Returns a push that is still owed, if there is one.
     pub(super) fn pending(&self) -> Option<String> {
-        self.pushes.values().find_map(|push| {
+        let pending = self.pushes.values().find_map(|push| {
             let (terminal, _) = push.recipients.iter().find(|(_, it)| it.state == State::Pending)?;
             Some(format!("push {} is pending for {}", push.id, message::name(*terminal)))
-        })
+        });
+        pending.or_else(|| self.unposted())
     }
 }
 
@@ -151,6 +155,7 @@ impl Oracle {
                 _ => self.follow_person(now, body),
             }
         }
+        self.people.fallbacks.check_hidden(tables)?;
         let People { histories, pushes, last_waves, .. } = &mut self.people;
         if tables.deferred_by(QueueId::OptOuts(AppId::DEFAULT)).is_none() {
             for history in histories.iter_mut().filter(|it| it.current().is_opting_in) {
@@ -194,11 +199,16 @@ impl Oracle {
                 format!("{key:?} got {result:?}")
             });
         };
+        let user = if let Audience::Aliases(users) = &push.audience { users.first().cloned() } else { None };
+        let has_category = options.iter().any(|it| matches!(it, AcceptOption::Category(_)));
+        if user.as_deref() == Some(GUEST) {
+            self.people.fallbacks.accept_for_guest(id, !has_category && push.options.collapse_key.is_none());
+            return Ok(());
+        }
         let sender = tables.push_source(id).and_then(|source| source.provenance).map(|it| it.sender);
         ensure(sender.as_deref() == Some(SENDER), "status", || {
             format!("push {id} has the sender {sender:?}")
         })?;
-        let user = if let Audience::Aliases(users) = &push.audience { users.first().cloned() } else { None };
         let persons = self.people.histories.iter().map(History::current).enumerate();
         let recipients: BTreeMap<_, _> = persons
             .filter(|(_, person)| user.is_none() || person.user == user)
@@ -214,12 +224,11 @@ impl Oracle {
             id,
             key,
             at: (self.entries, now),
-            is_to_all: user.is_none(),
+            user: user.clone(),
             may_expire: push.ttl_ms < NEVER_MS,
             has_collapse_key: push.options.collapse_key.is_some(),
             options: options.to_vec(),
-            is_under_cap: self.people.has_cap
-                && options.iter().any(|it| matches!(it, AcceptOption::Category(_))),
+            is_under_cap: self.people.has_cap && has_category,
             waits_for: user.filter(|user| {
                 // It must not overtake a push whose release was deferred.
                 let is_behind = self.people.pushes.values().any(|it| it.waits_for.as_ref() == Some(user));
@@ -247,7 +256,11 @@ impl Oracle {
                     it.is_opted_out = *is_out;
                 });
             }
-            CommandBody::User(change) => self.people.has_cap |= matches!(**change, UserChange::SetRules(..)),
+            CommandBody::User(change) => match &**change {
+                UserChange::SetRules(_, rules) => self.people.has_cap |= rules.caps.is_some(),
+                UserChange::Erase(..) => self.people.fallbacks.erase_guest(),
+                _ => {}
+            },
             CommandBody::RecordAppReceipts(report) => {
                 let Some(terminal) = self.terminal_of(report.no) else { return };
                 for push in

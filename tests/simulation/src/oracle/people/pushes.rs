@@ -22,7 +22,8 @@ pub(super) struct Accepted {
     pub(super) key: Key,
     /// The entry that accepted it, and its time.
     pub(super) at: (u64, Micros),
-    pub(super) is_to_all: bool,
+    /// The user whom it names. `None` for a push to all.
+    pub(super) user: Option<String>,
     pub(super) may_expire: bool,
     /// All pushes that have a collapse key have the same.
     pub(super) has_collapse_key: bool,
@@ -108,7 +109,7 @@ impl Accepted {
     /// Follows a change of user: a push to `all` that is not released yet is for the next one. Returns whether it is.
     pub(super) fn pass_on(&mut self, tables: &Tables, terminal: usize, next: &Person) -> bool {
         let Some(recipient) = self.recipients.get_mut(&terminal) else { return false };
-        if !self.is_to_all || recipient.is_released || recipient.state != State::Pending {
+        if self.user.is_some() || recipient.is_released || recipient.state != State::Pending {
             return false;
         }
         // The tables show the end of the entry. If that has released the push too, only the state tells which came first.

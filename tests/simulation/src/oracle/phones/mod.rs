@@ -287,8 +287,11 @@ impl Oracle {
     }
 
     pub(crate) fn posted(&mut self, term: u64, item: &HandOver) {
-        let terminal = item.terminal.as_ref().and_then(message::index_of).expect("a terminal of this run");
         let (is_deposed, mut is_repeated) = (term < self.phones.term, false);
+        if item.terminal.is_none() || self.people.has(item.push) {
+            return self.check(|it| it.people.posted((term, is_deposed), item, &mut it.coverage));
+        }
+        let terminal = item.terminal.as_ref().and_then(message::index_of).expect("a terminal of this run");
         self.judge("fallback", item.push, terminal, |it| {
             let fallback = it.fallback.as_mut().ok_or("has no fallback")?;
             is_repeated = !fallback.posted_in.is_empty();
