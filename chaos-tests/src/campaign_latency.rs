@@ -7,7 +7,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_grpc::admin::{
-    FunnelRequest, FunnelRow, IfPast, NewTerminal, PushRequest, Release, Text, archive_client::ArchiveClient,
+    FunnelRequest, FunnelRow, IfPast, NewTerminal, PushRequest, Release, ReleasePhase, SendingRules,
+    StatusResponse, Text, UpdateAppRequest, Variant, apps_client::AppsClient, archive_client::ArchiveClient,
 };
 use harness::{
     back_end::{BackEnd, push_to},
@@ -54,11 +55,15 @@ const TERMINALS_PER_CALL: u64 = 20_000;
 const TEXT_LEN: usize = 200;
 const ROUNDS: usize = 5;
 const ACCEPT_TARGET: Duration = Duration::from_millis(200);
+const PERSONAL_TARGET: Duration = Duration::from_millis(500);
+const ENTRY_TARGET: Duration = Duration::from_millis(50);
+/// The last rounds of the capped push are beyond it.
+const CAP: usize = 3;
 const STATUS_TARGET: Duration = Duration::from_secs(1);
 
 /// Fails if a count is wrong, or if a median misses its target.
 pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()> {
-    let cluster = Cluster::start(dir, 1, 0).await?;
+    let mut cluster = Cluster::start(dir, 1, 0).await?;
     let back_end = BackEnd::new(&cluster)?;
     let (users, began) = (terminals.div_ceil(2), Instant::now());
     let east_of_utc = register(&back_end, terminals, users).await?;
@@ -93,6 +98,18 @@ pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()
         is_met &= report(&format!("{case}: status by user"), counting, Some(STATUS_TARGET), &tell);
     }
     report("a reminder to users: accepted", remind(&back_end).await?, None, &tell);
+
+    // The metric of the longest entry begins again.
+    cluster.node(1).stop().await?;
+    cluster.heal()?;
+    cluster.wait_ready().await?;
+    let [accepting, releasing] = personalize(&back_end, terminals).await?;
+    is_met &=
+        report("a capped template with two variants: accepted", accepting, Some(PERSONAL_TARGET), &tell);
+    report("a capped template with two variants: released", releasing, None, &tell);
+    let longest = Duration::from_secs_f64(cluster.node(1).metric("carillon_apply_longest_seconds").await?);
+    tell(format!("its longest log entry took {longest:.1?} (target {ENTRY_TARGET:?})"));
+    is_met &= longest < ENTRY_TARGET;
     cluster.stop().await?;
     ensure!(is_met, "a median misses its target");
     Ok(())
@@ -134,6 +151,39 @@ async fn remind(back_end: &BackEnd) -> Result<Vec<Duration>> {
         ensure!(accepted.audience > 0, "the reminder is for nobody: {accepted:?}");
     }
     Ok(times)
+}
+
+/// Returns how long a capped template with two variants takes to be accepted, and to be released to all terminals.
+async fn personalize(back_end: &BackEnd, terminals: u64) -> Result<[Vec<Duration>; 2]> {
+    let sending = Some(SendingRules { caps: Some(format!("sale={CAP}/1d")), ..Default::default() });
+    let update = UpdateAppRequest { name: "default".to_owned(), sending, ..Default::default() };
+    back_end
+        .call(update, |channel, request| async move { AppsClient::new(channel).update(request).await })
+        .await?;
+    let variants = ["a", "b"].map(|name| {
+        let text = format!("Hi {{{{first_name|there}}}}, {}", name.repeat(TEXT_LEN));
+        Variant {
+            name: name.to_owned(),
+            text: Some(Text { text, ..Default::default() }),
+            ..Default::default()
+        }
+    });
+    let (mut accepting, mut releasing) = (Vec::new(), Vec::new());
+    for round in 0..ROUNDS {
+        let (category, variants) = ("sale".to_owned(), variants.to_vec());
+        let request =
+            PushRequest { template: true, category, variants, ..push_to("all", &format!("sale {round}")) };
+        let began = Instant::now();
+        let push = back_end.push(request).await?.push;
+        accepting.push(began.elapsed());
+        let is_released =
+            |it: &StatusResponse| it.release.as_ref().is_none_or(|it| it.phase() == ReleasePhase::Released);
+        let status = back_end.status_when(push, "the push is released", is_released).await?;
+        releasing.push(began.elapsed());
+        let expected = if round < CAP { [terminals, 0] } else { [0, terminals] };
+        ensure!([status.pending, status.dropped] == expected, "the cap was not applied: {status:?}");
+    }
+    Ok([accepting, releasing])
 }
 
 /// The local time that comes in UTC after `delay`. Zones where it has passed are skipped.

@@ -279,3 +279,30 @@ pub(super) async fn delete_quiet_app(site: &mut Site, other_pushes: u32) -> Resu
     })
     .await
 }
+
+/// Registers two devices for each user, and leaves a push pending for each.
+async fn users_with_pushes(site: &mut Site, users: u32) -> Result<()> {
+    site.register_users(2 * users, |n| format!("user-{}", n / 2)).await?;
+    site.push(users, r#""to": "alias:user-{i}""#).await?;
+    site.restart().await
+}
+
+async fn erase_and_sweep(site: &Site) -> Result<()> {
+    site.command("user erase user-0").await?;
+    site.wait_logged("erased users are removed").await
+}
+
+/// The first sweep is over before this begins, and the next is hours away.
+pub(super) async fn erase(site: &mut Site, users: u32) -> Result<Cost> {
+    const ERASED: u32 = 500;
+    users_with_pushes(site, users + ERASED).await?;
+    erase_and_sweep(site).await?;
+    site.restart().await?;
+    let names: Vec<_> = (1..=ERASED).map(|n| format!("user-{}", n * (users / ERASED))).collect();
+    site.measure(async { site.command(&format!("user erase {}", names.join(" "))).await.map(drop) }).await
+}
+
+pub(super) async fn sweep(site: &mut Site, users: u32) -> Result<Cost> {
+    users_with_pushes(site, users).await?;
+    site.measure(erase_and_sweep(site)).await
+}

@@ -76,6 +76,10 @@ pub enum Case {
     Raise,
     /// Listing the two pushes of an app, and deleting it, while another app stores 50,000.
     QuietApp,
+    /// Erasing 500 users with two devices each, beside 50,000 other users with a push each.
+    Erase,
+    /// The sweep and the rewrite of the files that all erasures of six hours share, with as many users and pushes.
+    Sweep,
     /// Importing OneSignal's export of 100,000 devices. The command may take two minutes and 200 MiB at either size.
     Import,
 }
@@ -84,7 +88,7 @@ impl Case {
     /// How many times the CPU the larger size may take.
     fn ratio_max(self) -> f64 {
         match self {
-            Self::Idle | Self::QuietApp => 2.0,
+            Self::Idle | Self::QuietApp | Self::Erase => 2.0,
             // The smaller import almost fits into the memtables, so only the larger one pays for lookups in files.
             Self::Import => 20.0,
             _ => 15.0,
@@ -152,6 +156,8 @@ impl Case {
             Self::Waiting => long_commands::release_waiting(site, 5_000 * times).await,
             Self::Raise => long_commands::raise(site, 2_000 * times).await,
             Self::QuietApp => long_commands::delete_quiet_app(site, 50_000 * times).await,
+            Self::Erase => long_commands::erase(site, 50_000 * times).await,
+            Self::Sweep => long_commands::sweep(site, 50_000 * times).await,
             Self::Import => import::one_signal(site, 100_000 * times).await,
         }
     }

@@ -193,6 +193,13 @@ impl Site {
         self.cluster.node(2).kill().await
     }
 
+    pub(super) async fn wait_logged(&self, text: &str) -> Result<()> {
+        while !self.node().log()?.contains(text) {
+            sleep(PUSH_EVERY).await;
+        }
+        Ok(())
+    }
+
     /// Until this command prints something that lacks `text`.
     pub(super) async fn wait_without(&self, line: &str, text: &str) -> Result<()> {
         while self.command(line).await?.contains(text) {
