@@ -1,7 +1,7 @@
 //! Hands the terminals that a push has not reached by its deadline to the app's fallback webhook.
 //!
 //! - `selection`: decides who is handed over.
-//! - `users`, `names`, `newer_names`: hand over users instead of terminals.
+//! - `users`, `names`, `name_index`, `newer_names`: hand over users instead of terminals.
 //! - `due`: processes deadlines in bounded steps.
 //! - `quiet`: postpones terminals that are in their quiet hours.
 //! - `outage`: postpones terminals that have had no time to reconnect.
@@ -14,6 +14,7 @@ mod candidates;
 pub(super) mod due;
 mod gate;
 pub(super) mod held;
+mod name_index;
 pub(super) mod names;
 mod newer_names;
 mod outage;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use cluster_proto::{Audience, PushId, fallback::NamedUsers};
 use roaring::RoaringBitmap;
 
-use super::newer_names;
+use super::name_index;
 use crate::{
     erased::Erased,
     push::{deadlines, sets::PushSets},
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The names in one row. Apply depends on this.
-const ROW_LEN: u32 = newer_names::BUCKETS as u32;
+const ROW_LEN: u32 = name_index::BUCKETS as u32;
 
 /// Returns the keys of all rows about the names of a push.
 pub(super) fn stored_keys(txn: &Txn<'_>, push: &PushSets) -> Result<Vec<Key>, StoreError> {
@@ -30,7 +30,7 @@ pub(super) fn stored_keys(txn: &Txn<'_>, push: &PushSets) -> Result<Vec<Key>, St
     // The first key is that of the count.
     if all.len() > 1 && push.keyed().is_some() {
         let only: Option<NamedUsers> = if all.len() == 2 { txn.read(&all[1])? } else { None };
-        all.extend(newer_names::index_keys(push, only.as_ref().map(|names| &names.0[..])));
+        all.extend(name_index::index_keys(push, only.as_ref().map(|names| &names.0[..])));
     }
     Ok(all)
 }
@@ -54,7 +54,7 @@ pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, names: BTreeSet<String>) -
     }
     match PushSets::open_whole(txn, push)?.filter(|_| count > 0) {
         Some(push) => {
-            newer_names::index(txn, &push, &names);
+            name_index::index(txn, &push, &names);
             let numbers: RoaringBitmap = (NO_TERMINAL_FIRST..NO_TERMINAL_FIRST + count).collect();
             deadlines::start_for_names(txn, &push, numbers.into())
         }
@@ -108,7 +108,7 @@ pub(crate) fn remove_erased(txn: &mut Txn<'_>, push: &PushSets, erased: Erased) 
         let (NamedUsers(mut names), mut is_changed) = (txn.read(&key)?.unwrap_or_default(), false);
         for name in &mut names {
             if erased.has_user(txn, push.id, name)? {
-                newer_names::forget(txn, push, &std::mem::take(name))?;
+                name_index::forget(txn, push, &std::mem::take(name))?;
                 is_changed = true;
             }
         }

@@ -81,12 +81,9 @@ impl Users {
                 read::<TerminalRow>(tables, &keys::terminal(no))?.and_then(|row| row.attributes.alias);
             candidates.extend(alias.map(|alias| (no.0, alias)));
         }
-        // A push that was replaced while it waited for a device has no terminal that could say so.
-        if push.row.audience_len > 0 || push.row.replaced_by.is_none() {
-            let mut names = names::of(tables, push, named)?;
-            newer_names::remove_superseded(tables, push, &mut names)?;
-            candidates.extend(names);
-        }
+        let mut names = names::of(tables, push, named)?;
+        newer_names::remove_superseded(tables, push, &mut names)?;
+        candidates.extend(names);
         let all: RoaringBitmap = candidates.iter().map(|(no, _)| *no).collect();
         let mut users = Self::unreached(tables, selection, candidates)?;
         // After a restore, an item that was not posted is a candidate again.

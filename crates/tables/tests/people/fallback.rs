@@ -324,3 +324,23 @@ fn a_capped_push_does_not_replace_the_item_of_a_user_who_has_signed_out() {
     store.apply(set_alias([1], "next"));
     assert_eq!(items_after(&mut store, AFTER_MS), ["u0!"]);
 }
+
+#[test]
+fn a_waiting_push_keeps_its_item_if_its_replacement_is_stopped_for_the_user() {
+    let mut store = store(1, 1);
+    let (category, names) = ("news".to_owned(), vec![OptOut::Alias("ada".to_owned())]);
+    store.apply(CommandBody::Audience(AudienceChange::SetCategoryOptOuts {
+        app: APP,
+        category,
+        names,
+        is_out: true,
+    }));
+    for (user, more) in [("ada", None), ("ada", Some(news())), ("bob", None), ("bob", None)] {
+        send(
+            &mut store,
+            keyed(&[user], "score"),
+            more.into_iter().chain([AcceptOption::WaitForDevice]).collect(),
+        );
+    }
+    assert_eq!(items_after(&mut store, AFTER_MS), ["ada!", "bob!"]);
+}

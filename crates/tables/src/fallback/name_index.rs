@@ -1,0 +1,86 @@
+//! Finds the pushes that have a collapse key and [name](super::names) a user.
+//!
+//! A row is a sorted array of the names' big-endian hashes. A short list has one row for each name, and a long one is
+//! spread over [`BUCKETS`] rows.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::PushId;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    push::sets::PushSets,
+    storage::{
+        db::Read as _,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+
+// Apply depends on these constants.
+
+/// Also the length of the longest short list.
+pub(super) const BUCKETS: u64 = 256;
+/// So many newer pushes are examined for a name, and as many of those with long lists.
+const NEWER_MAX: usize = 64;
+
+/// The top bit keeps a hash apart from the buckets.
+fn hash(name: &str) -> u64 {
+    xxh3_64(name.as_bytes()) | 1 << 63
+}
+
+/// Indexes the names of a new push, if it has a collapse key.
+pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, names: &[String]) {
+    let Some(keyed) = push.keyed() else { return };
+    let mut rows = BTreeMap::<u64, Vec<[u8; 8]>>::new();
+    for hash in names.iter().map(|name| hash(name)) {
+        let row = if names.len() as u64 > BUCKETS { hash % BUCKETS } else { hash };
+        rows.entry(row).or_default().push(hash.to_be_bytes());
+    }
+    for (row, mut hashes) in rows {
+        hashes.sort_unstable();
+        txn.put_bytes(keys::keyed_name(keyed.app, keyed.key, row, push.id), hashes.into_flattened());
+    }
+}
+
+/// Returns the index keys of a push that has these names, or more than one row of names if `None`.
+pub(super) fn index_keys(push: &PushSets, names: Option<&[String]>) -> Vec<Key> {
+    let Some(keyed) = push.keyed() else { return Vec::new() };
+    let rows: Vec<_> =
+        names.map_or_else(|| (0..BUCKETS).collect(), |names| names.iter().map(|it| hash(it)).collect());
+    rows.into_iter().map(|row| keys::keyed_name(keyed.app, keyed.key, row, push.id)).collect()
+}
+
+/// Removes an erased name from the index.
+pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets, name: &str) -> Result<(), StoreError> {
+    let (Some(keyed), hash) = (push.keyed(), hash(name)) else { return Ok(()) };
+    let [own, bucket] =
+        [hash, hash % BUCKETS].map(|row| keys::keyed_name(keyed.app, keyed.key, row, push.id));
+    txn.delete(own);
+    let others =
+        |row: &[u8]| row.chunks(8).filter(|it| *it != hash.to_be_bytes()).flatten().copied().collect();
+    if let Some(others) = txn.show(&bucket, others)? {
+        txn.put_bytes(bucket, others);
+    }
+    Ok(())
+}
+
+/// Returns the pushes after this one that have its collapse key and name a user.
+pub(super) fn newer(txn: &Txn<'_>, push: &PushSets, name: &str) -> Result<Vec<PushId>, StoreError> {
+    let Some(keyed) = push.keyed() else { return Ok(Vec::new()) };
+    let (hash, mut found) = (hash(name), Vec::new());
+    for row in [hash, hash % BUCKETS] {
+        let [from, end] =
+            [push.id.0 + 1, u64::MAX].map(|id| keys::keyed_name(keyed.app, keyed.key, row, PushId(id)));
+        let mut left = NEWER_MAX;
+        txn.scan(&from, end, &mut |key, hashes| {
+            if hashes.as_chunks().0.binary_search(&hash.to_be_bytes()).is_ok() {
+                found.push(keys::push_in(key)?);
+            }
+            left -= 1;
+            Ok(left > 0)
+        })?;
+    }
+    Ok(found)
+}
