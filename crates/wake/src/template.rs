@@ -14,8 +14,10 @@ use serde::de::IgnoredAny;
 /// The most variables in one text, including repetitions.
 pub const VARIABLES_MAX: usize = 32;
 /// Liquid has filters where this syntax has the default. These need no argument, so their form does not reveal them.
-const FILTERS: &str = "abs capitalize ceil compact default downcase escape first floor join json last lstrip money \
-                       reverse round rstrip size sort strip titlecase uniq upcase";
+const FILTERS: &str = "abs capitalize ceil compact default downcase escape escape_once first floor join json last \
+                       length lower lstrip money newline_to_br reverse round rstrip safe size sort strip strip_html \
+                       strip_newlines sum titlecase trim uniq upcase upper url_decode url_encode url_escape \
+                       url_param_escape urlencode";
 
 /// A parsed payload.
 #[derive(Debug)]
@@ -254,16 +256,17 @@ fn parse_variable(inner: &str) -> Result<(String, Option<String>), &'static str>
 /// Returns whether the text after `|` is written as in Liquid or Jinja.
 fn is_filter(text: &str) -> bool {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
-    let (word, rest) = (&text[..text.len() - rest.len()], rest.trim_start());
+    let word = &text[..text.len() - rest.len()];
     let is_name = word.starts_with(|c: char| c.is_ascii_lowercase()) || word.eq_ignore_ascii_case("default");
-    let has_argument = rest.starts_with([':', '(', '"']) && !rest.starts_with("://");
-    let is_known = rest.is_empty() && (word.contains('_') || FILTERS.split(' ').any(|name| name == word));
+    let has_argument =
+        rest.starts_with('(') || (rest.trim_start().starts_with([':', '"']) && !rest.starts_with("://"));
+    let is_known = rest.is_empty() && FILTERS.split(' ').any(|name| name == word);
     text.contains('|') || text.starts_with(['"', '\'']) || (is_name && (has_argument || is_known))
 }
 
 /// Chinese and Japanese have no spaces, and end a link with their own punctuation.
 fn ends_link(c: char) -> bool {
-    c.is_whitespace() || "\"<>".contains(c) || !(c.is_ascii() || c.is_alphanumeric())
+    c.is_whitespace() || "\"<>，。；：！？、）」』】》".contains(c)
 }
 
 /// Leaves only the unreserved characters of RFC 3986 as they are.
@@ -313,12 +316,14 @@ mod tests {
     }
 
     #[test]
-    fn a_link_ends_at_a_quote_at_punctuation_beyond_ascii_and_with_its_string() {
+    fn a_link_ends_at_a_quote_at_chinese_punctuation_and_with_its_string() {
         assert_eq!(filled("访问https://a.example/，{{name}}的", "é"), "访问https://a.example/，é的");
         assert_eq!(
             filled(r#"<a href="https://a.example">{{name}}</a>"#, "é"),
             r#"<a href="https://a.example">é</a>"#
         );
+        assert_eq!(filled("https://a.example/हिन्दी?€={{name}}", "&"), "https://a.example/हिन्दी?€=%26");
+        assert_eq!(filled("{{a|friend (new)}} {{a|en_US}}", ""), "friend (new) en_US");
         assert_eq!(filled(r#"[{"link":"a"},"{{name}}"]"#, "é"), r#"[{"link":"a"},"é"]"#);
         assert_eq!(filled("[{{name|https://a.example}}] {{name|l'ami}}", " "), "[https://a.example] l'ami");
     }

@@ -60,7 +60,12 @@ fn each_terminal_gets_a_template_with_its_own_values_and_in_order() {
     let line =
         "push --to all --template --title Hi --wake --wake-override fcm={\"data\":{\"a\":\"{{name}}\"}}";
     assert_refused(&site, line, "remove its variables");
-    assert_refused(&site, "push --to user:ada --template --title {{name|}}", "the title would be empty");
+    assert_refused(&site, "push --to user:ada --template --title {{name|}}", "a title would be empty");
+    assert_refused(
+        &site,
+        "push --to user:ada --template --title T --action a={{name|}}",
+        "a title would be empty",
+    );
     assert_refused(&site, "push --to all --template --title Hi-{{name}} --dry-run", "1 of 3 terminals lack");
     assert_refused(&site, "push --to all --template --title Hi-{{name --dry-run", "at character 4");
     assert_eq!(site.json("push --to user:ada --template --title Hi-{{name}} --dry-run")["audience"], 2);

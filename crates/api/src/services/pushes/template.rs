@@ -172,7 +172,7 @@ fn required_keys(push: &AcceptPush, options: &[AcceptOption]) -> Result<BTreeSet
         }
         let template = Template::parse(payload).map_err(|why| wrong(Reason::FieldInvalid, &field, why))?;
         if is_notification && loses_title(&template) {
-            let why = "the title would be empty for a terminal without the tag: add text, or a default as in {{key|TEXT}}";
+            let why = "a title would be empty for a terminal without the tag: add text, or a default as in {{key|TEXT}}";
             return Err(wrong(Reason::FieldInvalid, &field, why));
         }
         required.extend(
@@ -193,10 +193,11 @@ fn unfilled(field: &str) -> Status {
     wrong(Reason::FieldInvalid, field, "this text is the same for all terminals: remove its variables")
 }
 
-/// No device shows a notification without a title, and a terminal can lose any tag after the push is accepted.
+/// No device shows a notification or a button without a title, and a terminal can lose any tag after the push is accepted.
 fn loses_title(template: &Template<'_>) -> bool {
     let filled = serde_json::from_str::<serde_json::Value>(&template.fill(&[])).unwrap_or_default();
-    filled["title"].as_str().is_some_and(|title| title.trim().is_empty())
+    let buttons = filled["actions"].as_array().into_iter().flatten();
+    buttons.chain([&filled]).filter_map(|it| it["title"].as_str()).any(|title| title.trim().is_empty())
 }
 
 /// Warns of a notification that looks like a template, but is none.
