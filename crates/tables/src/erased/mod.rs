@@ -183,6 +183,14 @@ fn all<'a, T>(items: &'a [T], holds: impl Fn(&'a T) -> Result<bool, StoreError>)
     Ok(!items.is_empty())
 }
 
+/// Returns how many names [`Erased::redact_provenance`] looks up.
+pub(crate) fn count_names(provenance: &Provenance<'_>) -> usize {
+    match &provenance.request.audience {
+        WrittenAudience::Whole(audience) => aliases(audience).count(),
+        WrittenAudience::Text(written) => text::in_expression(&written.text, written.is_cut).len(),
+    }
+}
+
 /// Returns the aliases that an audience mentions.
 pub(crate) fn aliases(audience: &Audience) -> impl Iterator<Item = &String> {
     audience

@@ -33,7 +33,7 @@ use crate::{
 /// A sweep begins this long after an erasure, so that it covers a whole list of them.
 const DELAY_MS: u64 = 2_000;
 /// The cost of examining a push, besides that of its bytes and names.
-const ROWS_PER_PUSH: usize = 2;
+const ROWS_PER_PUSH: usize = 6;
 /// Reading this many bytes of a message costs as much as a row.
 const BYTES_PER_ROW: u64 = 8_192;
 /// The pushes are read in pages of this length.
@@ -187,6 +187,7 @@ fn pushes(
 fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, StoreError> {
     let Some(push) = PushSets::open_whole(txn, id)? else { return Ok(true) };
     let mut provenance = push.provenance(txn)?;
+    txn.budget.charge(provenance.as_ref().map_or(0, erased::count_names));
     if provenance.as_ref().map_or(Ok(false), |it| erased.has_push(txn, id, it))? {
         if !isolate(txn, id)? {
             return Ok(false);

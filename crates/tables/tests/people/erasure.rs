@@ -1,8 +1,9 @@
 use cluster_proto::{
     Audience, PushId, TerminalNo,
-    command::{AcceptOption, AcceptPush, Command, Pace},
+    command::{AcceptOption, AcceptPush, Command, CommandBody, Pace},
     erasure::ERASURE_INTERVAL_MS,
     fallback::{FallbackOptions, Unless},
+    provenance::{AudienceText, SentBy},
     user::UserChange,
 };
 use tables::{
@@ -131,4 +132,21 @@ fn a_widely_shared_alias_is_erased_in_several_commands() {
         (store.tables.devices_of(APP, "u0").len(), store.tables.device_count(APP, "u0")),
         (0, Some(0))
     );
+}
+
+#[test]
+fn a_sweep_counts_the_names_in_each_audience_against_its_budget() {
+    let mut store = fill(Store::with_steps_of(256), 1, 1);
+    let names: Vec<_> = (0..100).map(|n| format!("user-{n}")).collect();
+    let written = AudienceText { text: format!("alias:{}", names.join(",")), is_cut: false };
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    for written in [None, Some(written)] {
+        for _ in 0..20 {
+            let sent_by = AcceptOption::SentBy(SentBy { written: written.clone(), ..SentBy::new("test") });
+            accepted(store.apply(CommandBody::accept_push(to_users(&names), vec![sent_by])));
+        }
+    }
+    erase(&mut store, "u0");
+    let steps = sweep(&mut store, 2_000);
+    assert!(steps >= 40 * names.len() / (2 * 256 + names.len()), "{steps} steps");
 }
