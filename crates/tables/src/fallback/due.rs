@@ -10,7 +10,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
-    gate, held, names, outage,
+    gate, held, names, newer_names, outage,
     quiet::{self, LocalMinutes},
     selection::Selection,
     stream,
@@ -100,7 +100,7 @@ fn take(
     deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }
 
-/// Decides on up to `limit` terminals, and returns how many they were.
+/// Decides on up to `limit` terminals, and returns the cost in terminals.
 fn process(
     txn: &mut Txn<'_>,
     due_ms: u64,
@@ -139,15 +139,19 @@ fn process(
 
     let is_per_user = txn.agreed.has_rules && names::count(txn, push.id)?.is_some();
     let unit_cost = if is_per_user { USER_COST } else { 1 };
-    let limit = limit.div_ceil(unit_cost) as usize;
-    let mut rest = next_terminals(txn, &push, &deadline, limit + 1)?.into_iter();
-    let mut terminals: RoaringBitmap = rest.by_ref().take(limit).collect();
+    let count = limit.div_ceil(unit_cost) as usize;
+    let mut rest = next_terminals(txn, &push, &deadline, count + 1)?.into_iter();
+    let mut terminals: RoaringBitmap = rest.by_ref().take(count).collect();
     let cost = terminals.len() * unit_cost;
-    let named = names::split_off(&mut terminals);
+    let named = newer_names::examine(txn, &push, &names::split_off(&mut terminals), limit)?;
+    let cost = cost + named.cost;
     let candidates = &terminals - quiet::superseded(txn, &push, &terminals, local_minutes)?;
     let mut by_state = selection.choose(txn, &candidates, deadline.is_for_over_quota)?;
-    let users =
-        if is_per_user { Users::select(txn, &selection, &mut by_state, &named)? } else { Users::default() };
+    let users = if is_per_user {
+        Users::select(txn, &selection, &mut by_state, named.names)?
+    } else {
+        Users::default()
+    };
     if !by_state.is_empty() && held::set_aside(txn, &push, &deadline)? {
         return Ok(cost);
     }
@@ -156,7 +160,7 @@ fn process(
     outage::postpone(txn, &push, (&deadline, due_ms), &mut row, (&mut by_state, &users))?;
     users.admit(txn, &selection, &mut by_state)?;
     stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
-    match rest.next() {
+    match named.next.or(rest.next()) {
         Some(next) => {
             txn.put_timer(push.row.app, key_at(due_ms), &DeadlineRow { next: TerminalNo(next), ..deadline });
             txn.put(keys::fallback(push.id), &row);

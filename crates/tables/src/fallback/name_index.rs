@@ -23,7 +23,7 @@ use crate::{
 /// Also the length of the longest short list.
 pub(super) const BUCKETS: u64 = 256;
 /// So many newer pushes are examined for a name, and as many of those with long lists.
-const NEWER_MAX: usize = 64;
+const NEWER_MAX: u64 = 64;
 
 /// The top bit keeps a hash apart from the buckets.
 fn hash(name: &str) -> u64 {
@@ -66,10 +66,10 @@ pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets, name: &str) -> Result<(
     Ok(())
 }
 
-/// Returns the pushes after this one that have its collapse key and name a user.
-pub(super) fn newer(txn: &Txn<'_>, push: &PushSets, name: &str) -> Result<Vec<PushId>, StoreError> {
-    let Some(keyed) = push.keyed() else { return Ok(Vec::new()) };
-    let (hash, mut found) = (hash(name), Vec::new());
+/// Returns the pushes after this one that have its collapse key and name a user, and how many rows were read.
+pub(super) fn newer(txn: &Txn<'_>, push: &PushSets, name: &str) -> Result<(Vec<PushId>, u64), StoreError> {
+    let Some(keyed) = push.keyed() else { return Ok(Default::default()) };
+    let (hash, mut found, mut rows) = (hash(name), Vec::new(), 0);
     for row in [hash, hash % BUCKETS] {
         let [from, end] =
             [push.id.0 + 1, u64::MAX].map(|id| keys::keyed_name(keyed.app, keyed.key, row, PushId(id)));
@@ -81,6 +81,7 @@ pub(super) fn newer(txn: &Txn<'_>, push: &PushSets, name: &str) -> Result<Vec<Pu
             left -= 1;
             Ok(left > 0)
         })?;
+        rows += NEWER_MAX - left;
     }
-    Ok(found)
+    Ok((found, rows))
 }

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use cluster_proto::{PushId, rows::ReleasePhase};
+use roaring::RoaringBitmap;
 
-use super::{name_index, selection::is_called_off};
+use super::{name_index, names, selection::is_called_off};
 use crate::{
     app::rules,
     push::{local_time, sets::PushSets, variants},
@@ -14,30 +15,53 @@ use crate::{
     terminal::categories,
 };
 
-/// Removes the candidates for whom a newer push takes the place of this one.
-pub(super) fn remove_superseded(
+/// Examining a newer push counts as this many terminals of a step, and a row of the index as one. Apply depends on this.
+const PUSH_COST: u64 = 8;
+
+/// The named candidates that one step has examined.
+#[derive(Debug, Default)]
+pub(super) struct Examined {
+    /// The candidates for whom no newer push takes the place of this one, with their names.
+    pub(super) names: Vec<(u32, String)>,
+    /// The first candidate that is left for the next step.
+    pub(super) next: Option<u32>,
+    pub(super) cost: u64,
+}
+
+/// Examines the `named` candidates in ascending order, until that has cost `limit`.
+pub(super) fn examine(
     txn: &Txn<'_>,
     push: &PushSets,
-    candidates: &mut Vec<(u32, String)>,
-) -> Result<(), StoreError> {
-    if is_replaced_while_waiting(txn, push)? {
-        candidates.clear();
+    named: &RoaringBitmap,
+    limit: u64,
+) -> Result<Examined, StoreError> {
+    let (mut examined, mut verdicts) = (Examined::default(), BTreeMap::new());
+    if named.is_empty() || is_replaced_while_waiting(txn, push)? {
+        return Ok(examined);
     }
-    let mut verdicts = BTreeMap::new();
-    for (no, name) in std::mem::take(candidates) {
+    for (no, name) in names::of(txn, push, named)? {
+        if examined.cost > limit {
+            examined.next = Some(no);
+            break;
+        }
+        let (newer, rows) = name_index::newer(txn, push, &name)?;
+        examined.cost += rows;
         let mut is_superseded = false;
-        for id in name_index::newer(txn, push, &name)? {
+        for id in newer {
             is_superseded = match verdicts.entry(id) {
                 Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(new) => *new.insert(takes_place(txn, push, id)?),
+                Entry::Vacant(new) => {
+                    examined.cost += PUSH_COST;
+                    *new.insert(takes_place(txn, push, id)?)
+                }
             };
             if is_superseded {
                 break;
             }
         }
-        candidates.extend((!is_superseded).then_some((no, name)));
+        examined.names.extend((!is_superseded).then_some((no, name)));
     }
-    Ok(())
+    Ok(examined)
 }
 
 /// Returns whether a push that waited for a device was replaced: before its time, or by one that its user is sure to get.

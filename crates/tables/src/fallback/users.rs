@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{candidates, names, newer_names, selection::Selection};
+use super::{candidates, names, selection::Selection};
 use crate::{
     push::{
         by_user::ByUser, deadlines::AFTER_RELEASE, enough, local_time, recipients::Recipients,
@@ -67,12 +67,12 @@ pub(super) struct Addressee {
 }
 
 impl Users {
-    /// Adds the `named` candidates to `by_state`, and removes the candidates whose users need no message.
+    /// Adds the candidates of `names` to `by_state`, and removes the candidates whose users need no message.
     pub(super) fn select(
         tables: &Txn<'_>,
         selection: &Selection<'_>,
         by_state: &mut Vec<(u8, TerminalSet)>,
-        named: &RoaringBitmap,
+        names: Vec<(u32, String)>,
     ) -> Result<Self, StoreError> {
         let push = selection.push;
         let mut candidates = Vec::new();
@@ -81,8 +81,7 @@ impl Users {
                 read::<TerminalRow>(tables, &keys::terminal(no))?.and_then(|row| row.attributes.alias);
             candidates.extend(alias.map(|alias| (no.0, alias)));
         }
-        let mut names = names::of(tables, push, named)?;
-        newer_names::remove_superseded(tables, push, &mut names)?;
+        let named: RoaringBitmap = names.iter().map(|(no, _)| *no).collect();
         candidates.extend(names);
         let all: RoaringBitmap = candidates.iter().map(|(no, _)| *no).collect();
         let mut users = Self::unreached(tables, selection, candidates)?;

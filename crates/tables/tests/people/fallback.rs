@@ -8,7 +8,7 @@ use cluster_proto::{
     user::{RecordChange, UserChange},
 };
 use tables::{
-    Queue,
+    Meter, Queue,
     world::{
         fallback::set_webhook,
         localized::{ZONES, local_time, set_profiles, texts},
@@ -343,4 +343,32 @@ fn a_waiting_push_keeps_its_item_if_its_replacement_is_stopped_for_the_user() {
         );
     }
     assert_eq!(items_after(&mut store, AFTER_MS), ["ada!", "bob!"]);
+}
+
+#[test]
+fn a_long_series_of_pushes_that_replace_nothing_is_handed_over_in_bounded_steps() {
+    const LIMIT: u32 = 1_024;
+    for (users, pushes) in [(1, 100), (16, 66)] {
+        let mut store = store(1, 1);
+        store.apply(set_cap(1, 86_400));
+        let mut names: Vec<_> = (0..users).map(|n| format!("user-{n}")).collect();
+        for _ in 0..pushes {
+            let names: Vec<_> = names.iter().map(String::as_str).collect();
+            send(&mut store, keyed(&names, "score"), vec![news()]);
+        }
+        store.at_ms += AFTER_MS;
+        let meter = Meter::start();
+        store.apply(CommandBody::Fallback(FallbackChange::HandOver {
+            due_before_ms: store.at_ms + 1,
+            limit: LIMIT,
+            local_minutes: Default::default(),
+        }));
+        assert!(meter.rows() < 4 * u64::from(LIMIT), "{users} users: {} rows", meter.rows());
+
+        let mut items = items_after(&mut store, 0);
+        names.iter_mut().for_each(|name| name.push('!'));
+        items.sort();
+        names.sort();
+        assert_eq!(items, names);
+    }
 }
