@@ -177,6 +177,14 @@ fn json_texts(payload: &str) -> Result<Vec<Text>, Malformed> {
     Ok(texts)
 }
 
+impl Variable {
+    /// Returns whether the text that directly follows belongs to a link, which the default may have begun.
+    fn ends_in_link(&self) -> bool {
+        let last_word = self.default.as_deref().and_then(|default| default.rsplit(ends_link).next());
+        self.is_in_link || last_word.is_some_and(|word| word.contains("://"))
+    }
+}
+
 impl Text {
     fn parse(place: Range<usize>, source: String, member: Option<&str>) -> Result<Self, Malformed> {
         let refusal = |at: usize, why| Malformed {
@@ -203,7 +211,7 @@ impl Text {
             let between = &source[done..start];
             let word = between.rsplit(ends_link).next().unwrap_or_default();
             let continues_link =
-                word.len() == between.len() && variables.last().is_some_and(|last| last.is_in_link);
+                word.len() == between.len() && variables.last().is_some_and(Variable::ends_in_link);
             let is_in_link =
                 matches!(member, Some("link" | "image")) || word.contains("://") || continues_link;
             if is_in_link && start == 0 {
@@ -312,6 +320,14 @@ mod tests {
                 "é/&"
             ),
             r#"{"link":"shop:%C3%A9%2F%26","title":"é/& https://a.example/%C3%A9%2F%26/%C3%A9%2F%26 é/&"}"#
+        );
+    }
+
+    #[test]
+    fn a_default_can_begin_a_link() {
+        assert_eq!(
+            filled("{{base|https://a.example}}/?n={{name}} {{name}}", "a&b"),
+            "https://a.example/?n=a%26b a&b"
         );
     }
 
