@@ -67,8 +67,11 @@ pub(super) fn examine(
 /// Returns whether a push that waited for a device was replaced: before its time, or by one that its user is sure to get.
 fn is_replaced_while_waiting(txn: &Txn<'_>, push: &PushSets) -> Result<bool, StoreError> {
     let Some(id) = push.row.replaced_by.filter(|_| push.row.audience_len == 0) else { return Ok(false) };
-    let Some(newer) = PushSets::open_whole(txn, id)? else { return Ok(true) };
-    Ok(released_ms(push) > newer.row.accepted_at_ms || is_for_same_users(txn, push, &newer)?)
+    // The replacement settled the push.
+    if push.row.settled_at_ms.is_some_and(|at_ms| at_ms < released_ms(push)) {
+        return Ok(true);
+    }
+    PushSets::open_whole(txn, id)?.map_or(Ok(false), |newer| is_for_same_users(txn, push, &newer))
 }
 
 /// Returns whether a push was released after an older one, and gives its users their items.

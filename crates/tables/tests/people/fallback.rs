@@ -1,5 +1,5 @@
 use cluster_proto::{
-    Audience, PushId, TerminalNo,
+    Audience, PushId, State, TerminalNo,
     audience::OptOut,
     command::{AcceptOption, AcceptPush, AudienceChange, CommandBody, Pace, TerminalChange},
     fallback::{FallbackChange, FallbackOptions, Unless},
@@ -371,4 +371,40 @@ fn a_long_series_of_pushes_that_replace_nothing_is_handed_over_in_bounded_steps(
         names.sort();
         assert_eq!(items, names);
     }
+}
+
+#[test]
+fn a_purged_replacement_drops_the_item_only_of_a_waiting_push_that_was_not_due_yet() {
+    let mut store = store(1, 1);
+    let waits = || vec![AcceptOption::WaitForDevice, AcceptOption::LateAudience];
+    send(&mut store, keyed(&["ada"], "score"), waits());
+    let scheduled = planned(keyed(&["bob"], "score"), store.at_ms + 60_000, Pace::AtOnce);
+    send(&mut store, scheduled, waits());
+    let newer = ["ada", "bob"].map(|user| super::send(&mut store, keyed(&[user], "score"), vec![news()]));
+    for push in newer {
+        store.apply(CommandBody::CancelPush { app: APP, push, in_flight: set([]) });
+    }
+    purge_after(&mut store, 1_000);
+    assert!(newer.iter().all(|push| store.tables.push(*push).is_none()));
+    assert_eq!(items_after(&mut store, HOUR_MS), ["ada!"]);
+}
+
+#[test]
+fn a_scheduled_push_leaves_a_waiting_push_that_is_due_until_its_own_time() {
+    let mut store = store(2, 1);
+    let waits = || vec![AcceptOption::WaitForDevice, AcceptOption::LateAudience];
+    let [(ada, _), (bob, newer)] = ["ada", "bob"].map(|user| {
+        let scheduled = planned(keyed(&[user], "score"), store.at_ms + HOUR_MS, Pace::AtOnce);
+        (send(&mut store, keyed(&[user], "score"), waits()), super::send(&mut store, scheduled, waits()))
+    });
+    assert_eq!(items_after(&mut store, AFTER_MS), ["ada!", "bob!"]);
+    store.apply(set_alias([1], "ada"));
+    pass(&mut store, 1_000);
+    assert_eq!(store.tables.state_of(ada, TerminalNo(1)), Some(State::Pending));
+
+    pass(&mut store, HOUR_MS);
+    store.apply(set_alias([2], "bob"));
+    pass(&mut store, 1_000);
+    assert_eq!(store.tables.state_of(newer, TerminalNo(2)), Some(State::Pending));
+    assert_eq!(store.tables.to_collapse(newer, 64).unwrap().replaced, [(bob, set([2]))]);
 }
