@@ -57,16 +57,11 @@ impl Place {
         }
         let mut place = Self { app, user: user.clone(), ahead: Vec::new(), replaced: Vec::new() };
         let key = &push.options.collapse_key;
-        let is_scheduled = txn.level() >= Level::V0_4
-            && push.options.release.as_ref().is_some_and(|plan| plan.not_before_ms > txn.now_ms());
-        // A push that is due must still reach a device that comes before the scheduled one is due.
-        let replaces = |older: &PushSets| {
-            let is_due = older.row.release.is_some_and(|release| release.due_ms <= txn.now_ms());
-            key.is_some() && older.row.options.collapse_key == *key && !(is_scheduled && is_due)
-        };
         for id in list(txn, app, user)? {
             match PushSets::open(txn, id)?.filter(lacks_audience) {
-                Some(older) if replaces(&older) => place.replaced.push(older),
+                Some(older) if key.is_some() && older.row.options.collapse_key == *key => {
+                    place.replaced.push(older)
+                }
                 Some(_) => place.ahead.push(id),
                 None => {}
             }

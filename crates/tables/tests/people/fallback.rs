@@ -1,5 +1,5 @@
 use cluster_proto::{
-    Audience, PushId, State, TerminalNo,
+    Audience, PushId, TerminalNo,
     audience::OptOut,
     command::{AcceptOption, AcceptPush, AudienceChange, CommandBody, Pace, TerminalChange},
     fallback::{FallbackChange, FallbackOptions, Unless},
@@ -387,24 +387,4 @@ fn a_purged_replacement_drops_the_item_only_of_a_waiting_push_that_was_not_due_y
     purge_after(&mut store, 1_000);
     assert!(newer.iter().all(|push| store.tables.push(*push).is_none()));
     assert_eq!(items_after(&mut store, HOUR_MS), ["ada!"]);
-}
-
-#[test]
-fn a_scheduled_push_leaves_a_waiting_push_that_is_due_until_its_own_time() {
-    let mut store = store(2, 1);
-    let waits = || vec![AcceptOption::WaitForDevice, AcceptOption::LateAudience];
-    let [(ada, _), (bob, newer)] = ["ada", "bob"].map(|user| {
-        let scheduled = planned(keyed(&[user], "score"), store.at_ms + HOUR_MS, Pace::AtOnce);
-        (send(&mut store, keyed(&[user], "score"), waits()), super::send(&mut store, scheduled, waits()))
-    });
-    assert_eq!(items_after(&mut store, AFTER_MS), ["ada!", "bob!"]);
-    store.apply(set_alias([1], "ada"));
-    pass(&mut store, 1_000);
-    assert_eq!(store.tables.state_of(ada, TerminalNo(1)), Some(State::Pending));
-
-    pass(&mut store, HOUR_MS);
-    store.apply(set_alias([2], "bob"));
-    pass(&mut store, 1_000);
-    assert_eq!(store.tables.state_of(newer, TerminalNo(2)), Some(State::Pending));
-    assert_eq!(store.tables.to_collapse(newer, 64).unwrap().replaced, [(bob, set([2]))]);
 }
