@@ -6,11 +6,11 @@ use super::properties::{AUTHENTICATION_DATA, AUTHENTICATION_METHOD, Allowed, Sha
 
 pub(super) type Result<T> = std::result::Result<T, Malformed>;
 
-/// Longest properties of one packet, bytes: each becomes memory of its own, so the whole packet's length is no bound for
-/// them. Several times what a message may carry.
+/// The maximum size of a packet's properties, in bytes: several times what a message may carry. Each property is
+/// allocated separately, so the packet size limit is too loose a bound on their memory.
 const PROPERTIES_SECTION_LEN_MAX: usize = 64 * 1024;
 
-/// Reads within one packet: running out of it is malformed.
+/// A reader of one packet's bytes. Reading past their end is a Malformed Packet error.
 pub(super) struct Cursor<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) v5: bool,
@@ -78,12 +78,12 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Properties that only have to be right.
+    /// Validates and skips the properties.
     pub(super) fn properties(&mut self, allowed: &Allowed) -> Result<()> {
         self.properties_with(allowed, |_, _| {})
     }
 
-    /// Properties, each shown to `each`.
+    /// Validates the properties, and calls `each` with every identifier and value.
     pub(super) fn properties_with(
         &mut self,
         allowed: &Allowed,
@@ -138,7 +138,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Value, length, and whether it is as short as possible ([MQTT-1.5.5-1]); `None`: more bytes are needed.
+/// Decodes a Variable Byte Integer. Returns its value, its length and whether its encoding is minimal ([MQTT-1.5.5-1]),
+/// or `None` if more bytes are needed.
 pub(super) fn varint(bytes: &[u8]) -> Result<Option<(usize, usize, bool)>> {
     let mut value = 0;
     for (at, byte) in bytes.iter().take(4).enumerate() {

@@ -13,12 +13,12 @@ use super::{
     guard::{self, Checked, ConnectParts, Header, PublishParts, kind},
 };
 
-/// Payloads of a PUBLISH up to this size are copied out of the buffer they were read into: a small payload that waits for
-/// its commit must not hold on to 64 KiB.
+/// PUBLISH payloads up to this size are copied out of the read buffer, so that a small payload that waits for its
+/// commit does not keep 64 KiB allocated.
 const PAYLOAD_COPIED_MAX: usize = 16 * 1024;
 
-/// Takes the next packet out of `buffer`; `Ok(None)`: it is not complete. `version`: `None` before CONNECT. After an error
-/// the rest of the connection means nothing.
+/// Removes the next packet from `buffer` and decodes it, or returns `Ok(None)` if it is incomplete. `version` is `None`
+/// before CONNECT. After an error, the rest of the stream cannot be decoded.
 pub fn decode(
     buffer: &mut BytesMut,
     version: Option<ProtocolVersion>,
@@ -39,7 +39,7 @@ pub fn decode(
         Checked::Other => read(&mut buffer.split_to(header.packet_len), version).and_then(convert),
     }
     .map_err(|malformed| Malformed { version, ..malformed })?;
-    // Some are taken out as a whole.
+    // Some branches have already split the packet off the buffer.
     buffer.advance(buffer.len() - behind);
     Ok(Some(packet))
 }
@@ -65,7 +65,7 @@ fn acknowledgement(header: Header, ack: Ack) -> Packet {
     }
 }
 
-/// One guarded packet through `rumqttd`.
+/// Decodes with `rumqttd` a packet that the guard has validated.
 fn read(frame: &mut BytesMut, version: Option<ProtocolVersion>) -> Result<wire::Packet, Malformed> {
     let len_max = frame.len();
     let packet = match version {
@@ -75,8 +75,8 @@ fn read(frame: &mut BytesMut, version: Option<ProtocolVersion>) -> Result<wire::
     packet.map_err(|_| Malformed::packet("packet cannot be decoded"))
 }
 
-/// `rumqttd` reads CONNECT under the current protocol name and without credentials: 3.1 is 3.1.1 with another name, and
-/// a password is bytes, which it takes for text.
+/// Rebuilds the CONNECT for `rumqttd` with the protocol name `MQTT` and without credentials, and decodes it. 3.1 is
+/// 3.1.1 under another name, and a password is binary data, which `rumqttd` would parse as text.
 fn connect(parts: ConnectParts<'_>) -> Result<Packet, Malformed> {
     let level = if parts.version.is_v5() { 5 } else { 4 };
     let mut frame = BytesMut::with_capacity(parts.middle.len() + 16);
@@ -145,7 +145,7 @@ fn convert_will(
     Ok(converted)
 }
 
-/// The PUBLISH that `buffer` begins with. Without properties the guard has read all of it.
+/// Decodes the PUBLISH at the start of `buffer`. If it has no properties, the guard has already parsed it.
 fn publish(
     parts: PublishParts,
     buffer: &mut BytesMut,

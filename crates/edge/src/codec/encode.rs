@@ -19,8 +19,8 @@ use super::{
     template::{Own, PublishTemplate},
 };
 
-/// Appends a packet that an edge sends. What an edge never sends (CONNECT, SUBSCRIBE …) and what the version lacks
-/// (DISCONNECT and AUTH to 3.1.1) is left out.
+/// Appends an encoded packet. Appends nothing for a packet that only clients send, such as CONNECT, or that `version`
+/// does not let a server send: DISCONNECT and AUTH before MQTT 5.
 pub fn encode(packet: &Packet, version: ProtocolVersion, buffer: &mut BytesMut) {
     match packet {
         Packet::Publish(publish) => encode_publish(publish, version, buffer),
@@ -76,7 +76,7 @@ fn connack_properties(p: &ConnAckProperties) -> Properties {
     let mut properties = Properties::default();
     properties.u32(properties::SESSION_EXPIRY, p.session_expiry_s);
     properties.u16(0x21, p.receive_maximum);
-    // Absent means 2; the property itself can only say 0 or 1.
+    // Maximum QoS can only be 0 or 1. Its absence means 2.
     properties.u8(0x24, p.maximum_qos.filter(|qos| *qos < Qos::ExactlyOnce).map(|qos| qos as u8));
     properties.u8(0x25, p.retain_available.map(u8::from));
     properties.u32(0x27, p.packet_len_max);
@@ -99,7 +99,7 @@ fn connack_properties(p: &ConnAckProperties) -> Properties {
 
 const SERVER_REFERENCE: u8 = 0x1C;
 
-/// MQTT 3.1.1 has no reasons; in MQTT 5 success need not be said.
+/// MQTT 3.1.1 has no reason codes, and MQTT 5 allows omitting the code for Success.
 fn encode_ack(first: u8, ack: Ack, version: ProtocolVersion, buffer: &mut BytesMut) {
     let [high, low] = ack.packet_id.to_be_bytes();
     if version.is_v5() && ack.reason != Reason::SUCCESS {
@@ -158,7 +158,7 @@ fn put_header(buffer: &mut BytesMut, first: u8, remaining: usize) {
     put_varint(buffer, remaining);
 }
 
-/// Properties as they are gathered.
+/// The encoded properties of a packet, without the Property Length.
 #[derive(Default)]
 struct Properties(BytesMut);
 
@@ -194,14 +194,14 @@ impl Properties {
         }
     }
 
-    /// What we say is short; what would not fit a length of two bytes is cut rather than made into something else.
+    /// Appends `bytes` with a two-byte length. Values are short in practice; an overlong one is truncated.
     fn put(&mut self, bytes: &[u8]) {
         let bytes = &bytes[..bytes.len().min(usize::from(u16::MAX))];
         self.0.put_u16(bytes.len() as u16);
         self.0.put_slice(bytes);
     }
 
-    /// Bytes with their length in front.
+    /// Returns the encoded size, including the Property Length.
     fn wire_len(&self) -> usize {
         varint_len(self.0.len()) + self.0.len()
     }

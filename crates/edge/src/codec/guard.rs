@@ -19,16 +19,16 @@ use super::{
     properties::{self, Value},
 };
 
-/// The first byte of a packet and its remaining length.
+/// The fixed header of a packet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
     pub(super) kind: u8,
     flags: u8,
-    /// Bytes of the fixed header.
+    /// The size of the fixed header, in bytes.
     pub(super) len: usize,
-    /// Bytes of the whole packet.
+    /// The size of the whole packet, in bytes.
     pub(super) packet_len: usize,
-    /// Whether the remaining length was as short as possible.
+    /// Whether the Remaining Length is encoded in the fewest bytes possible.
     minimal: bool,
 }
 
@@ -50,7 +50,7 @@ pub(super) mod kind {
     pub(crate) const AUTH: u8 = 15;
 }
 
-/// What `rumqttd` keeps to itself (PUBLISH), or cannot tell (CONNECT, every reason code, AUTH), found on the way.
+/// A valid packet, with the fields that `rumqttd` keeps private (PUBLISH) or cannot represent (CONNECT, reasons, AUTH).
 #[derive(Clone, Debug)]
 pub(super) enum Checked<'a> {
     Connect(ConnectParts<'a>),
@@ -62,7 +62,6 @@ pub(super) enum Checked<'a> {
     Other,
 }
 
-/// The parts of a valid PUBLISH.
 #[derive(Clone, Debug)]
 pub(super) struct PublishParts {
     pub(super) dup: bool,
@@ -70,23 +69,22 @@ pub(super) struct PublishParts {
     pub(super) retain: bool,
     pub(super) topic: String,
     pub(super) packet_id: u16,
-    /// The last bytes of the packet; `None`: there are properties before it, which are `rumqttd`'s to read.
+    /// The length of the payload, which ends the packet; `None` if there are properties, which `rumqttd` must decode.
     pub(super) payload_len: Option<usize>,
 }
 
-/// The parts of a valid CONNECT.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ConnectParts<'a> {
     pub(super) version: ProtocolVersion,
     pub(super) is_bridge: bool,
     pub(super) flags: u8,
-    /// From keep alive to the will: what `rumqttd` is given.
+    /// The bytes from Keep Alive up to the user name, which `rumqttd` decodes.
     pub(super) middle: &'a [u8],
     pub(super) user_name: Option<&'a str>,
     pub(super) password: Option<&'a [u8]>,
 }
 
-/// The fixed header, once enough of it is there; refuses at the earliest byte that allows to.
+/// Parses the fixed header, or returns `None` if it is incomplete. Fails at the first byte that makes it invalid.
 pub(super) fn header(
     bytes: &[u8],
     version: Option<ProtocolVersion>,
@@ -136,7 +134,7 @@ fn check_kind(kind: u8, flags: u8, version: Option<ProtocolVersion>) -> Result<(
     }
 }
 
-/// Checks a whole packet, `body` being what follows the fixed header.
+/// Validates a complete packet. `body` is the part after the fixed header.
 pub(super) fn check(header: Header, body: &[u8], version: Option<ProtocolVersion>) -> Result<Checked<'_>> {
     let Some(version) = version else { return check_connect(header, body).map(Checked::Connect) };
     let cursor = Cursor { bytes: body, v5: version.is_v5() };
@@ -150,7 +148,7 @@ pub(super) fn check(header: Header, body: &[u8], version: Option<ProtocolVersion
         kind::UNSUBSCRIBE => check_unsubscribe(cursor),
         kind::DISCONNECT => check_disconnect(cursor),
         kind::AUTH => check_auth(cursor),
-        // PINGREQ; the others were refused with the header.
+        // PINGREQ; `header` has refused all other types.
         _ => cursor.end().map(|()| Checked::Other),
     }
 }
@@ -168,7 +166,7 @@ fn check_connect(header: Header, body: &[u8]) -> Result<ConnectParts<'_>> {
     .map_err(|malformed| Malformed { version: Some(version), ..malformed })
 }
 
-/// And whether the level has its highest bit, by which a bridge says that it is one.
+/// Returns the protocol version, and whether the highest bit of the level is set, which marks the client as a bridge.
 fn protocol_version(cursor: &mut Cursor<'_>) -> Result<(ProtocolVersion, bool)> {
     let name = cursor.binary()?;
     if name != b"MQTT" && name != b"MQIsdp" {
@@ -179,7 +177,7 @@ fn protocol_version(cursor: &mut Cursor<'_>) -> Result<(ProtocolVersion, bool)> 
         (4, level @ (4 | 0x84)) => Ok((ProtocolVersion::V311, level != 4)),
         (4, 5) => Ok((ProtocolVersion::V5, false)),
         (_, level) => {
-            // Answered in the nearest version we speak.
+            // The refusal is sent in the nearest supported version.
             let version = if level > 5 && !matches!(level, 0x80..=0x84) {
                 ProtocolVersion::V5
             } else {

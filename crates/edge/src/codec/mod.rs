@@ -19,6 +19,6 @@ pub(crate) use decode::{SHORT_PUBACK_LEN, short_pubacks};
 pub use encode::encode;
 pub use template::{Outgoing, Own, PublishTemplate, write_delivery, write_delivery_head};
 
-/// Largest CONNECT, whatever the limit for other packets: it comes from somebody not known yet. Client id, credential and
-/// properties fit several times over.
+/// The maximum size of a CONNECT, however high the limit for other packets, because its sender is not authenticated
+/// yet. A client id, a credential and properties fit several times over.
 pub const CONNECT_LEN_MAX: usize = 128 * 1024;

@@ -1,6 +1,6 @@
 //! Lists the properties that each packet type may have, and the types of their values (MQTT 5, table 2-4).
 
-/// How the value of a property looks.
+/// The data type of a property's value.
 #[derive(Clone, Copy)]
 pub(super) enum Shape {
     /// 0 or 1.
@@ -10,11 +10,11 @@ pub(super) enum Shape {
     U16NotZero,
     U32,
     U32NotZero,
-    /// A variable byte integer that is not 0.
+    /// A Variable Byte Integer other than 0.
     VarIntNotZero,
     Text,
     Binary,
-    /// Two strings; may come again.
+    /// A UTF-8 String Pair. The property may occur more than once.
     Pair,
 }
 
@@ -47,7 +47,7 @@ pub(super) const WILL: [(u8, Shape); 7] = [
     (0x09, Shape::Binary),
     USER_PROPERTY,
 ];
-/// The session refuses a Topic Alias over its maximum, and Subscription Identifiers from a terminal.
+/// The session refuses a Topic Alias above its maximum, and any Subscription Identifier from a terminal.
 pub(super) const PUBLISH: [(u8, Shape); 8] = [
     (0x01, Shape::Flag),
     (0x02, Shape::U32),
@@ -61,7 +61,7 @@ pub(super) const PUBLISH: [(u8, Shape); 8] = [
 pub(super) const ACK: [(u8, Shape); 2] = [(REASON_STRING, Shape::Text), USER_PROPERTY];
 pub(super) const SUBSCRIBE: [(u8, Shape); 2] = [(SUBSCRIPTION_ID, Shape::VarIntNotZero), USER_PROPERTY];
 pub(super) const UNSUBSCRIBE: [(u8, Shape); 1] = [USER_PROPERTY];
-/// Server Reference is for servers only ([MQTT-3.14.2-2] forbids Session Expiry to them in turn).
+/// Only servers may send Server Reference, and only clients Session Expiry Interval ([MQTT-3.14.2-2]).
 pub(super) const DISCONNECT: [(u8, Shape); 3] =
     [(SESSION_EXPIRY, Shape::U32), (REASON_STRING, Shape::Text), USER_PROPERTY];
 pub(super) const AUTH: [(u8, Shape); 4] = [
@@ -71,7 +71,6 @@ pub(super) const AUTH: [(u8, Shape); 4] = [
     USER_PROPERTY,
 ];
 
-/// The value of a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Value<'a> {
     Number(u32),
@@ -80,7 +79,7 @@ pub(super) enum Value<'a> {
     Pair(&'a str, &'a str),
 }
 
-/// User Property may come again, and to PUBLISH Subscription Identifier.
+/// Returns whether a property may occur more than once: User Property, and Subscription Identifier in PUBLISH.
 pub(super) fn may_repeat(id: u8, shape: Shape, allowed: &Allowed) -> bool {
     matches!(shape, Shape::Pair) || (id == SUBSCRIPTION_ID && allowed.len() == PUBLISH.len())
 }

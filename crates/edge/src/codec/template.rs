@@ -21,8 +21,7 @@ use fabric_core::mqtt::{
 use super::decode::put_varint;
 use crate::timing::Stamp;
 
-/// A message on its way to many terminals, with its PUBLISH packets as they were first needed. Cheap to clone; shards
-/// share it.
+/// A message for any number of terminals, with its lazily encoded PUBLISH templates. Cheap to clone; shards share it.
 #[derive(Clone, Debug)]
 pub struct Outgoing(Arc<Inner>);
 
@@ -31,24 +30,24 @@ struct Inner {
     message: Message,
     stamp: Option<Stamp>,
     has_metadata: bool,
-    /// Somebody got it.
+    /// Whether the message has been written to any terminal.
     is_written: AtomicBool,
     templates: OnceLock<Box<Templates>>,
 }
 
-/// By [`template_index`].
+/// Indexed by [`template_index`].
 type Templates = [OnceLock<PublishTemplate>; TEMPLATES];
 
-/// 3.1.1 and MQTT 5 with and without expiry, each with every QoS.
+/// Three formats (3.1.1, MQTT 5, and MQTT 5 with expiry) times three QoS levels.
 const TEMPLATES: usize = 9;
 
 impl Outgoing {
-    /// Nothing is encoded yet.
+    /// Wraps a message without encoding it.
     pub fn new(message: Message) -> Self {
         Self::stamped(message, None)
     }
 
-    /// The same, timed if there is a stamp.
+    /// Like `new`. If there is a stamp, the latency of each write is recorded.
     pub(crate) fn stamped(message: Message, stamp: Option<Stamp>) -> Self {
         Self::with(message, stamp, false)
     }
@@ -84,7 +83,7 @@ impl Outgoing {
         self.0.stamp.as_ref()
     }
 
-    /// Bytes it holds, for the bound of a cache.
+    /// Returns the memory that the message and its templates use, in bytes, to bound a cache.
     pub fn size(&self) -> usize {
         // Each template repeats topic and properties, never the payload.
         let message = &self.0.message;
@@ -121,7 +120,7 @@ pub fn write_delivery(
     let qos = delivery.qos;
     let has_expiry = delivery.expiry_s.is_some();
     let own = own_of(delivery);
-    // Most messages are for one terminal: the first gets its packet without a template.
+    // Most messages go to only one terminal, so the first write builds no template.
     if !inner.is_written.load(Ordering::Relaxed) {
         inner.is_written.store(true, Ordering::Relaxed);
         let start = buffer.len();
@@ -182,38 +181,38 @@ fn template_index(version: ProtocolVersion, qos: Qos, has_expiry: bool) -> usize
     kind + qos as usize
 }
 
-/// Everything of a PUBLISH before its payload, for one version, QoS and set of properties. What is a terminal's own is
-/// patched in when it is written.
+/// A PUBLISH up to its payload, encoded for one version, QoS and set of properties. The fields that differ per terminal
+/// are patched in on each write.
 #[derive(Clone, Debug)]
 pub struct PublishTemplate {
     head: Box<[u8]>,
     places: Places,
 }
 
-/// Where things are in the head of a PUBLISH.
+/// The offsets of the fields in the head of a PUBLISH.
 #[derive(Clone, Debug)]
 struct Places {
     topic: Range<usize>,
-    /// Where the packet id is; 0: there is none.
+    /// The offset of the packet id, or 0 if there is none.
     packet_id_at: usize,
-    /// Where the Message Expiry Interval is; 0: there is none.
+    /// The offset of the Message Expiry Interval, or 0 if there is none.
     expiry_at: usize,
-    /// Properties, the Message Expiry Interval included; empty before MQTT 5.
+    /// The range of the properties, including the Message Expiry Interval; empty before MQTT 5.
     properties: Range<usize>,
 }
 
-/// What differs between the terminals a PUBLISH goes to.
+/// The fields of a PUBLISH that differ per terminal.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Own<'a> {
-    /// 0 with QoS 0.
+    /// The packet id; 0 with QoS 0.
     pub packet_id: u16,
-    /// Sent before.
+    /// The DUP flag.
     pub dup: bool,
     /// The RETAIN flag.
     pub retain: bool,
-    /// Message Expiry Interval; given exactly if the template has one.
+    /// The Message Expiry Interval; `Some` if and only if the template has one.
     pub expiry_s: Option<u32>,
-    /// Empty before MQTT 5.
+    /// The per-terminal properties; empty before MQTT 5.
     pub properties: OwnProperties<'a>,
 }
 
@@ -225,7 +224,7 @@ impl PublishTemplate {
         Self { head: head[..].into(), places }
     }
 
-    /// Appends the packet. `payload` is the one of the message the template was made of.
+    /// Appends the packet. `payload` must be that of the message from which the template was built.
     pub fn write(&self, buffer: &mut BytesMut, payload: &[u8], own: Own<'_>) {
         let start = buffer.len();
         if own.properties.is_empty() {
@@ -238,7 +237,7 @@ impl PublishTemplate {
         put_rest(buffer, start, payload, own);
     }
 
-    /// The head with properties of the terminal's own, and without the topic where its alias is known.
+    /// Appends the head with the per-terminal properties, and omits the topic if the terminal knows its alias.
     fn write_longer(&self, buffer: &mut BytesMut, payload_len: usize, own: Own<'_>) {
         let Places { topic, packet_id_at, expiry_at, properties: inherited } = &self.places;
         let properties = &self.head[inherited.clone()];
@@ -260,12 +259,12 @@ impl PublishTemplate {
     }
 }
 
-/// A PUBLISH with properties of the terminal's own, up to the properties that it has for any terminal.
+/// The start of a PUBLISH that has per-terminal properties, up to the properties that all terminals receive.
 struct LongerStart<'a> {
     first_byte: u8,
     topic: &'a [u8],
     has_packet_id: bool,
-    /// The length of the properties that it has for any terminal.
+    /// The length of the properties that all terminals receive.
     inherited_len: usize,
     payload_len: usize,
 }
@@ -289,7 +288,7 @@ impl LongerStart<'_> {
             buffer.put_u16(own.packet_id);
         }
         put_varint(buffer, properties_len);
-        // Before the sender's user properties, which may have the same name and stay ([MQTT-3.3.2-17]).
+        // These precede the sender's user properties, which must be kept even if a name is the same ([MQTT-3.3.2-17]).
         if let Some(push) = push {
             buffer.put_u8(0x26);
             put_text(buffer, PUSH_PROPERTY);
@@ -336,7 +335,7 @@ fn put_longer_head(buffer: &mut BytesMut, message: &Message, qos: Qos, own: Own<
 }
 
 impl Places {
-    /// Writes what is a terminal's own into a head without properties of its own.
+    /// Writes the packet id and the expiry into a head that has no per-terminal properties.
     fn patch(&self, head: &mut [u8], own: Own<'_>) {
         if self.packet_id_at > 0 {
             head[self.packet_id_at..][..2].copy_from_slice(&own.packet_id.to_be_bytes());
@@ -347,7 +346,7 @@ impl Places {
     }
 }
 
-/// Appends a PUBLISH up to its payload, for which there is room behind it. Its length is the one of [`publish_len`].
+/// Appends a PUBLISH up to its payload, and reserves room for the payload. [`publish_len`] gives the packet's length.
 fn put_head(
     buffer: &mut BytesMut,
     message: &Message,
@@ -384,7 +383,7 @@ fn put_head(
     Places { topic, packet_id_at, expiry_at, properties: from..at(buffer) }
 }
 
-/// Ends the PUBLISH that begins at `start`.
+/// Appends the payload, and sets the DUP and RETAIN flags of the PUBLISH that begins at `start`.
 #[inline]
 fn put_rest(buffer: &mut BytesMut, start: usize, payload: &[u8], own: Own<'_>) {
     buffer.put_slice(payload);
@@ -438,7 +437,7 @@ fn put_text(head: &mut BytesMut, text: &str) {
     put_binary(head, text.as_bytes());
 }
 
-/// Bounds elsewhere keep every part below 64 KiB (topic and properties limits).
+/// The limits on topics and properties keep every field below 64 KiB.
 fn put_binary(head: &mut BytesMut, bytes: &[u8]) {
     debug_assert!(bytes.len() <= usize::from(u16::MAX));
     head.put_u16(bytes.len() as u16);
