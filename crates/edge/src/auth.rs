@@ -12,20 +12,20 @@ use net::{
 
 use crate::shared::EdgeShared;
 
-/// Verified credentials remembered by a shard, at most 44 bytes each.
+/// The maximum number of verified credentials that a shard caches. Each takes at most 44 bytes.
 const TOKENS_MAX: usize = 256 * 1024;
-/// Revocations remembered by a shard. Beyond, the leader alone refuses (it checks every Bind), and connections that
-/// exist are closed all the same: that happens when the revocation comes.
+/// The maximum number of revocations that a shard remembers. Further ones still close open connections when they
+/// arrive, but only the leader, which checks every `Bind`, enforces them on new connections.
 const REVOCATIONS_MAX: usize = 64 * 1024;
 
-/// Terminal credentials on one shard.
+/// Verifies terminals' credentials on one shard.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
     tokens: TokenCache,
     revocations: Revocations,
 }
 
-/// Credentials issued at or before a time are void, by terminal or for a whole app.
+/// For a terminal or a whole app, the time at or before which issued credentials are revoked.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations(HashMap<(AppId, Option<TerminalId>), u64>);
 
@@ -38,8 +38,7 @@ impl Authenticator {
         self.revocations.add(app, terminal, issued_until);
     }
 
-    /// Whether these credentials let somebody in, and as whom. `certified` is the certificate that the
-    /// terminal showed, where it lets somebody in by itself.
+    /// Authenticates a CONNECT. `certified` is the client certificate, if certificates alone may authenticate.
     pub(crate) fn authenticate(
         &mut self,
         shared: &EdgeShared,
@@ -54,13 +53,13 @@ impl Authenticator {
                 self.unless_void(by_certificate(shown, credentials.user_name.as_deref())?)
             }
             None if shared.anonymous => anonymous(shared, credentials),
-            // No leader has been heard yet, which may tell of a step that lets it in.
+            // No leader has been reached yet, and its policy may have a login step that admits this client.
             None if shared.keyring.is_empty() => Err(AuthRefusal::Unavailable),
             None => Err(AuthRefusal::BadCredential),
         }
     }
 
-    /// Whether a fresh credential takes the place of the one a terminal connected with, and as whom.
+    /// Verifies the new credential that a connected terminal has sent in AUTH.
     pub(crate) fn reauthenticate(
         &mut self,
         shared: &EdgeShared,
@@ -80,7 +79,7 @@ impl Authenticator {
         wall_s: u64,
     ) -> Result<Grant, AuthRefusal> {
         if shared.keyring.is_empty() {
-            // No leader has been heard yet: nothing is wrong with the credential.
+            // The keys have not arrived from a leader yet, so the credential may well be valid.
             return Err(AuthRefusal::Unavailable);
         }
         let token = std::str::from_utf8(token).map_err(|_| AuthRefusal::BadCredential)?;
@@ -99,14 +98,14 @@ impl Authenticator {
         self.unless_void(grant_of(claims, key, now_ms, wall_s)?)
     }
 
-    /// The terminal that a genuine credential was issued to, even if it has expired or is revoked.
+    /// Returns the terminal that a correctly signed credential was issued to, even if it is expired or revoked.
     pub(crate) fn holder(&mut self, shared: &EdgeShared, token: &[u8]) -> Option<(AppId, TerminalId)> {
         let (claims, _) =
             self.tokens.verify_terminal(&shared.keyring, std::str::from_utf8(token).ok()?, 0).ok()?;
         Some((AppId(claims.app_id), TerminalId::new(claims.sub).ok()?))
     }
 
-    /// Whether what was granted a while ago holds.
+    /// Checks that an earlier grant is still valid: its key is in the keyring, and its credential is not revoked.
     pub(crate) fn still(&self, shared: &EdgeShared, grant: Grant) -> Result<Grant, AuthRefusal> {
         match grant.signed_by {
             Some(key) if !shared.keyring.marks().contains(&key) => Err(AuthRefusal::Denied(Denial::Revoked)),
@@ -133,7 +132,7 @@ impl Revocations {
         *until = issued_until.max(*until);
     }
 
-    /// The time of the revocation that voids a credential, if one does.
+    /// Returns the time of the revocation that covers a credential issued at `issued_at`, if there is one.
     fn void_until(&self, app: AppId, terminal: &TerminalId, issued_at: u64) -> Option<u64> {
         if self.0.is_empty() {
             return None;
@@ -148,7 +147,7 @@ pub(crate) fn denial(issued_until: u64) -> Denial {
     if issued_until == u64::MAX { Denial::Deleted } else { Denial::Revoked }
 }
 
-/// Without a lease the edge may have missed a new key.
+/// An unknown key is a temporary error while the edge has no lease, because the edge may have missed a new key.
 fn refusal(error: &AuthError, has_lease: bool) -> AuthRefusal {
     match error {
         AuthError::UnknownKey(_) if !has_lease => AuthRefusal::Unavailable,
@@ -177,7 +176,7 @@ fn grant_of(
     })
 }
 
-/// A certificate names a terminal and no app. It is a credential that was issued when it began, and is revoked as one.
+/// A certificate names a terminal of the default app. For revocations, its start of validity counts as its issue time.
 fn by_certificate(shown: &ClientCertificate, user_name: Option<&str>) -> Result<Grant, AuthRefusal> {
     let terminal = TerminalId::new(shown.common_name.as_deref().unwrap_or_default())
         .map_err(|_| AuthRefusal::BadCredential)?;

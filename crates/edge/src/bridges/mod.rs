@@ -44,14 +44,14 @@ pub(crate) struct Bridges {
     with_gauge: HashSet<String>,
 }
 
-/// The edge, as a bridge reaches it.
+/// The parts of the edge that a bridge needs to connect to it.
 #[derive(Clone, Debug)]
 struct Home {
     shared: Arc<EdgeShared>,
     shard: mpsc::Sender<Seat>,
 }
 
-/// Its sessions are to end. A bridge whose sender is only dropped leaves them to the next edge.
+/// Tells a bridge to end its sessions. If the sender is dropped instead, the bridge leaves them for the next edge.
 #[derive(Debug)]
 struct Removed;
 
@@ -82,7 +82,7 @@ impl Bridges {
             |terminal: &TerminalId| all.iter().find(|(it, _)| it.terminal == *terminal).map(|(_, at)| *at);
         for (terminal, (.., stop)) in self.running.extract_if(|terminal, _| place(terminal) != Some(here)) {
             if place(&terminal).is_none() {
-                // One whose thread has ended has no sessions to end.
+                // An error means that the bridge's thread has already exited.
                 let _ = stop.send(Removed);
             }
         }
@@ -99,7 +99,7 @@ impl Bridges {
         }
     }
 
-    /// Another edge may run them by now.
+    /// Stops all bridges but keeps their sessions, because another edge may already be running them.
     pub(crate) fn stop(&mut self) {
         self.running.clear();
     }

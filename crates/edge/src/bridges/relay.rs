@@ -13,9 +13,9 @@ use rumqttc::v5::mqttbytes::{
 
 use super::v311;
 
-/// The user property that says where a message has been.
+/// The user property that marks the messages that have left this cluster, to detect loops.
 const MARK: &str = "carillon-bridge";
-/// Bytes for one side beyond which the other is not read.
+/// While this many bytes are queued for one side, the bridge does not read from the other.
 const BACKLOG_LEN_MAX: usize = 32 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,21 +24,21 @@ pub(super) enum Side {
     Remote,
 }
 
-/// What came of a packet.
+/// The result of handling a packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Nothing,
-    /// This side has a message.
+    /// A message was forwarded to this side.
     Passed(Side),
     /// A message is dropped.
     Refused {
         why: String,
-        /// Its push ends as `dropped`, and apply counts that as the bridge's loss.
+        /// Whether the message's push ends as `dropped`, which apply counts as the bridge's loss.
         has_receipt: bool,
     },
     /// A message is dropped, because it has this app's mark.
     Looped,
-    /// This side has a message, but does not retain it.
+    /// A message was forwarded to this side without its RETAIN flag, which that side does not support.
     Unretained(Side),
     Subscribed,
 }
@@ -46,29 +46,29 @@ pub(super) enum Event {
 #[derive(Debug)]
 pub(super) struct Relay {
     mark: String,
-    /// What each side is sent.
+    /// The output to each side, indexed by `Side`.
     pub(super) to: [Outlet; 2],
 }
 
 #[derive(Debug)]
 pub(super) struct Outlet {
     pub(super) bytes: BytesMut,
-    /// For a place in the window, and how many bytes they have.
+    /// The messages that wait for room in the window, and their total size in bytes.
     waiting: (VecDeque<Publish>, usize),
-    /// Places left.
+    /// How many more QoS 1 messages the side's Receive Maximum allows.
     window: u16,
-    /// Packet ids and topics of those that take the others.
+    /// The packet ids and topics of the unacknowledged messages, oldest first.
     unanswered: VecDeque<(u16, Bytes)>,
     packet_len_max: usize,
     can_retain: bool,
-    /// Packet ids of the unanswered messages that have lost their retain flag.
+    /// Packet ids of the unacknowledged messages whose RETAIN flag was cleared.
     unretained: HashSet<u16>,
     /// Packet ids of this side's messages that wait for PUBREC. Some brokers send QoS 2 although they granted 1.
     exactly_once: HashSet<u16>,
     protocol: Protocol,
     has_answered: bool,
-    /// The first message is a resent one, and goes alone. Should it end the connection again, those behind it would be
-    /// accepted and resent each time.
+    /// Whether only one message may be in flight, because the first ones are redeliveries. If the first ended the
+    /// connection again, those after it would be accepted, and then resent, on every reconnect.
     is_probing: bool,
 }
 
@@ -81,8 +81,8 @@ impl Side {
         if self == Self::Local { "this cluster" } else { "the other broker" }
     }
 
-    /// What this side is told of its dropped message. An error ends a push as `dropped`; the other broker keeps no such
-    /// status, and must only not send the message again.
+    /// Returns the PUBACK reason for a dropped message from this side. In this cluster, an error ends the push as
+    /// `dropped`. The other broker keeps no such status, and only needs to stop resending the message.
     fn reason_for_drop(self) -> PubAckReason {
         if self == Self::Local { PubAckReason::ImplementationSpecificError } else { PubAckReason::Success }
     }
@@ -113,7 +113,7 @@ impl Outlet {
         written.map(drop).map_err(|error| format!("cannot encode a packet: {error}"))
     }
 
-    /// That of the oldest message which it has not answered.
+    /// Returns the topic of the oldest unacknowledged message, truncated to 200 characters.
     pub(super) fn topic_unanswered(&self) -> Option<String> {
         self.unanswered.front().map(|(_, topic)| String::from_utf8_lossy(topic).chars().take(200).collect())
     }
@@ -151,7 +151,7 @@ impl Relay {
         Self { mark, to }
     }
 
-    /// After an error both connections end, and what is not acknowledged comes again.
+    /// Handles one packet. After an error, the caller closes both connections, and unacknowledged messages are resent.
     pub(super) fn handle(&mut self, from: Side, packet: Packet) -> Result<Event, String> {
         match packet {
             Packet::Publish(message) => self.pass(from, message),
@@ -233,7 +233,7 @@ impl Relay {
                 Event::Unretained(by)
             }
             PubAckReason::Success | PubAckReason::NoMatchingSubscribers => Event::Passed(by),
-            // That may pass.
+            // These errors may be temporary, so the message stays unacknowledged and is retried.
             PubAckReason::QuotaExceeded | PubAckReason::UnspecifiedError => return Err(said()),
             _ => Event::Refused { why: said(), has_receipt: by == Side::Remote },
         };
@@ -252,7 +252,7 @@ impl Relay {
     }
 }
 
-/// What would end the connection each time that it is sent, and so hold up all behind it.
+/// Returns why the receiver would close the connection over this message, whose resends would block all later ones.
 fn flaw(message: &Publish, from: Side, to: &Outlet) -> Option<&'static str> {
     let properties_len = message.size() - message.payload.len() - message.topic.len();
     // This cluster's CONNACK gives its limit for packets, but not that for properties.
@@ -271,7 +271,7 @@ fn flaw(message: &Publish, from: Side, to: &Outlet) -> Option<&'static str> {
     (from == Side::Local && has_odd).then_some("with a control character in its topic or properties")
 }
 
-/// What MQTT lets a broker take for a malformed packet (section 1.5.4), as mosquitto does.
+/// Returns whether `text` has a character that a broker may treat as malformed (MQTT section 1.5.4), as mosquitto does.
 fn is_odd(text: &str) -> bool {
     text.chars()
         .any(|c| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe)

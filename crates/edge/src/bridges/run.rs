@@ -24,10 +24,10 @@ use crate::{clock, log_limiter::LogLimiter, metrics as names};
 const CONNECT_WITHIN: Duration = Duration::from_secs(15);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Below any keep alive that a broker will set.
+/// Shorter than any Server Keep Alive that a broker is likely to set.
 const PING_EVERY: Duration = Duration::from_secs(3);
 const SILENT_MAX: Duration = Duration::from_secs(KEEP_ALIVE_S as u64);
-/// Messages that each side may send ahead of the other's answers.
+/// The bridge's Receive Maximum: how many unacknowledged messages each side may send.
 const WINDOW: u16 = 256;
 const END_WITHIN: Duration = Duration::from_secs(1);
 const DISCONNECT: [u8; 2] = [0xe0, 0];
@@ -37,7 +37,7 @@ const END_OF_SESSION: [u8; 9] = [0xe0, 7, 0, 5, 0x11, 0, 0, 0, 0];
 struct Run {
     bridge: Bridge,
     protocol: Protocol,
-    /// The session at the other broker has its subscriptions, as far as this run knows.
+    /// Whether the session at the other broker has its subscriptions, as far as this run knows.
     is_subscribed_there: bool,
     home: Home,
     state: State,
@@ -77,7 +77,7 @@ pub(super) async fn run(
     }
 }
 
-/// `/metrics` omits a gauge that is NaN.
+/// Hides a bridge's gauge: `/metrics` omits a gauge that is NaN.
 pub(super) fn remove_gauge(bridge: String) {
     gauge!(names::BRIDGE_CONNECTED, "bridge" => bridge).set(f64::NAN);
 }
@@ -102,14 +102,14 @@ impl Run {
                 tracing::warn!(bridge = self.bridge.name, why, silent, "a bridge is not connected; retrying");
             }
             self.set_trouble(Some(why));
-            // mosquitto ends the connection after each message that it refuses.
+            // A refusal counts as progress, because mosquitto closes the connection after each refused message.
             let has_come_on = began.elapsed() > CONNECT_WITHIN || self.state.get().refused > refused;
             pause = if has_come_on { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             sleep(pause).await;
         }
     }
 
-    /// Here first: an edge that is cut off gets no further, and so never throws out the one that has taken its place.
+    /// Connects locally first, so that an isolated edge fails there, and cannot take over its successor's session.
     async fn connect(&mut self) -> Result<(Relay, [Wire; 2]), String> {
         let (here, to_here) = self.open(Side::Local).await.map_err(|error| at(Side::Local, &error))?;
         let (there, to_there) = self.open(Side::Remote).await.map_err(|error| at(Side::Remote, &error))?;
@@ -119,7 +119,7 @@ impl Run {
     async fn open(&mut self, side: Side) -> io::Result<(Wire, Outlet)> {
         let (mut wire, protocol, client_id, login) = self.dial(side).await?;
         let answer = wire.log_in(protocol, client_id, login, WINDOW).await?;
-        // The session here begins when the bridge is added; the one there, when it first connects.
+        // The local session exists since the bridge was added, and the remote one since its first connection.
         let had_session =
             side == Side::Local || std::mem::replace(&mut self.state.report().has_connected, true);
         if had_session && !answer.session_present {
@@ -134,7 +134,7 @@ impl Run {
         Ok((wire, Outlet::new(protocol, answer.properties.as_ref())))
     }
 
-    /// A connection, with the protocol, client id and login of its CONNECT.
+    /// Opens a connection, and returns it with the protocol, client id and login for its CONNECT.
     async fn dial(&self, side: Side) -> io::Result<(Wire, Protocol, &str, Option<Login>)> {
         let Bridge { terminal, remote, .. } = &self.bridge;
         Ok(match side {
@@ -152,7 +152,7 @@ impl Run {
         *self.state.report().losses.entry(loss).or_default() += 1;
     }
 
-    /// Answers what has ended it. Each side is still told what the other has acknowledged, or that would come again.
+    /// Relays until an error, and returns the error. Flushes pending acknowledgements first, to avoid redeliveries.
     async fn serve(&mut self, mut relay: Relay, mut wires: [Wire; 2]) -> String {
         let mut why = self.pass(&mut relay, &mut wires).await.err().unwrap_or_default();
         for side in [Side::Remote, Side::Local] {
@@ -162,13 +162,13 @@ impl Run {
         }
         for (wire, outlet) in wires.iter_mut().zip(&mut relay.to) {
             outlet.bytes.extend_from_slice(&DISCONNECT);
-            // One of them is gone, as a rule.
+            // Usually one of the connections has already failed.
             let _ = timeout(END_WITHIN, wire.end(&mut outlet.bytes)).await;
         }
         why
     }
 
-    /// Until something is wrong.
+    /// Subscribes on both sides, and relays packets until an error occurs.
     async fn pass(&mut self, relay: &mut Relay, [here, there]: &mut [Wire; 2]) -> Result<(), String> {
         let mut unsubscribed = 0;
         for (side, filters) in [(Side::Local, &self.bridge.outward), (Side::Remote, &self.bridge.inward)] {
@@ -255,7 +255,7 @@ impl Run {
         self.state.get().trouble = trouble;
     }
 
-    /// Here too: it may have connected again after the removal ended its session.
+    /// Ends both sessions. The bridge may have recreated the local one after its removal had ended it.
     async fn end_sessions(&self) -> io::Result<()> {
         for side in [Side::Local, Side::Remote] {
             let (mut wire, protocol, client_id, login) = self.dial(side).await?;
@@ -271,7 +271,7 @@ impl Run {
     }
 }
 
-/// Retained messages are not asked for: they would reach the subscribers of the other side as if they were new.
+/// Builds a SUBSCRIBE that declines retained messages, which would reach the other side's subscribers as if new.
 fn subscribe(filters: &[String]) -> Packet {
     let filter = |path: &String| Filter {
         path: path.clone(),
@@ -280,7 +280,7 @@ fn subscribe(filters: &[String]) -> Packet {
         preserve_retain: true,
         retain_forward_rule: RetainForwardRule::Never,
     };
-    // The id that a broker gives a message last.
+    // The highest packet id, which a broker assigns to a message last, so that a collision is unlikely.
     Packet::Subscribe(Subscribe {
         pkid: u16::MAX,
         filters: filters.iter().map(filter).collect(),

@@ -14,10 +14,10 @@ use rumqttc::{
     },
 };
 
-/// In the protocol level of CONNECT.
+/// The bit in the protocol level of CONNECT that marks the client as a bridge.
 const BRIDGE_BIT: u8 = 0x80;
 
-/// A CONNECT; `is_clean` ends the session.
+/// Encodes a CONNECT. `is_clean` sets Clean Session, which discards the existing session.
 pub(super) fn connect(
     protocol: Protocol,
     client_id: &str,
@@ -37,7 +37,7 @@ pub(super) fn connect(
     Ok(bytes)
 }
 
-/// Only the packets that a connected bridge sends.
+/// Encodes a packet as MQTT 3.1.1. Supports only the packets that a connected bridge sends.
 pub(super) fn write(packet: &Packet, bytes: &mut BytesMut) -> Result<usize, old::Error> {
     match packet {
         Packet::Publish(message) => v4::Publish {
@@ -64,8 +64,8 @@ pub(super) fn write(packet: &Packet, bytes: &mut BytesMut) -> Result<usize, old:
     }
 }
 
-/// Takes one packet, of which at most `len_max` bytes are kept: this protocol cannot tell the broker a limit. `unwanted` is
-/// how much of a longer packet is still to be discarded. Its message remains too large for this cluster, and is refused.
+/// Decodes one packet, truncated to `len_max` bytes because 3.1.1 cannot announce a size limit. `unwanted` counts the
+/// bytes of a truncated packet still to be discarded. A truncated message is still too large, so it is refused.
 pub(super) fn read(bytes: &mut BytesMut, len_max: usize, unwanted: &mut usize) -> Result<Packet, Error> {
     let discarded = bytes.len().min(*unwanted);
     bytes.advance(discarded);
@@ -119,7 +119,7 @@ fn connect_code(code: u8) -> ConnectReturnCode {
     }
 }
 
-/// The topic is not checked here: a bad one drops its message, and does not end the connection.
+/// The topic is validated later, so that an invalid one drops only its message and does not end the connection.
 fn publish(first: u8, mut body: Bytes) -> Option<Publish> {
     let qos = qos((first >> 1) & 3)?;
     let topic_len = usize::from(body.try_get_u16().ok()?);

@@ -21,8 +21,8 @@ use tokio_rustls::TlsConnector;
 use super::{Home, v311};
 
 pub(super) const KEEP_ALIVE_S: u16 = 30;
-/// A broker drops what is larger, by MQTT's rules. Above what this cluster takes, so that a little too much is counted.
-/// A message of MQTT 3.1.1 that is cut to this length must remain too large.
+/// The bridge's Maximum Packet Size, beyond which a broker silently drops messages. It exceeds this cluster's limit, so
+/// that slightly oversized messages are counted as refused, and a truncated 3.1.1 message is still too large.
 const PACKET_LEN_MAX: u32 = MQTT_PACKET_LEN_MAX as u32 + 1024 * 1024;
 const READ_LEN: usize = 64 * 1024;
 
@@ -36,7 +36,7 @@ pub(super) struct Reader {
 
 pub(super) struct Writer {
     stream: Box<dyn AsyncWrite + Send + Unpin>,
-    /// TLS may hold some of what was written.
+    /// `false` while the TLS layer may still buffer written bytes.
     pub(super) is_flushed: bool,
 }
 
@@ -45,18 +45,18 @@ pub(super) struct Wire {
     pub(super) writer: Writer,
 }
 
-/// Only what a server sends to a client that publishes with QoS 1 at most.
+/// Decodes an MQTT 5 packet. Accepts only the types that a server sends to a client that publishes with at most QoS 1.
 fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
-    // mosquitto says "packet too large" in a PUBACK, which has no such reason: it is one more that refuses for good.
+    // mosquitto sends Packet too large (0x95), which PUBACK does not allow. Map it to another permanent refusal.
     if let [0x40, 3..0x80, _, _, reason @ 0x95, ..] = &mut bytes[..] {
         *reason = 0x83;
     }
-    // The library takes a DISCONNECT with a reason and no properties for one that is cut short.
+    // `rumqttc` treats a DISCONNECT with a reason code and no Property Length as truncated.
     if let [0xe0, 1, reason, ..] = bytes[..] {
         bytes.advance(3);
         return Packet::read(&mut BytesMut::from(&[0xe0, 2, reason, 0][..]), None);
     }
-    // A refusal in the CONNACK of MQTT 3.
+    // An MQTT 3 CONNACK that refuses the connection.
     if let [0x20, 2, 0, 1..=5, ..] = bytes[..] {
         bytes.advance(4);
         return Err(Error::InvalidProtocolLevel(4));
@@ -67,7 +67,7 @@ fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
     }
 }
 
-/// The end of an error about a broker that may not know this protocol.
+/// Returns a hint to append to an error, in case the broker does not support this protocol.
 pub(super) fn other_protocol(protocol: Protocol) -> &'static str {
     match protocol {
         Protocol::V5 => "; for a broker without MQTT 5, add the bridge with --protocol 3.1.1",
@@ -79,7 +79,7 @@ pub(super) fn other_protocol(protocol: Protocol) -> &'static str {
 }
 
 impl Reader {
-    /// May be cancelled.
+    /// Reads the next packet. This is cancel safe.
     pub(super) async fn next(&mut self) -> io::Result<Packet> {
         loop {
             let before = self.bytes.len();
@@ -114,7 +114,7 @@ impl Reader {
 }
 
 impl Writer {
-    /// May be cancelled.
+    /// Writes and flushes `bytes`. This is cancel safe.
     pub(super) async fn write(&mut self, bytes: &mut BytesMut) -> io::Result<()> {
         self.is_flushed = false;
         self.stream.write_all_buf(bytes).await?;
@@ -151,7 +151,7 @@ impl Wire {
             .map_err(|error| io::Error::new(error.kind(), net::tls::plain(&error.to_string())))
     }
 
-    /// Past the listeners, which may ask for what a bridge does not have.
+    /// Connects to this edge. Bypasses the listeners, which may require TLS or credentials that a bridge lacks.
     pub(super) async fn here(home: &Home, bridge: &Bridge) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         // Health: reported as `Kind::Bridge`.
@@ -177,15 +177,15 @@ impl Wire {
         Ok(Self::over(ours))
     }
 
-    /// Ends the connection after `last`, and waits until the other end has: closed with something unread, it would be
-    /// reset, perhaps before `last` is read.
+    /// Writes `last`, and reads until the peer closes the connection. Closing with unread input would reset the
+    /// connection, perhaps before the peer has read `last`.
     pub(super) async fn end(&mut self, last: &mut BytesMut) -> io::Result<()> {
         self.writer.write(last).await?;
         while self.reader.next().await.is_ok() {}
         Ok(())
     }
 
-    /// Ends the session of a client of MQTT 3.1.1, by one that ends with its connection.
+    /// Ends an MQTT 3.1.1 session by connecting with Clean Session set.
     pub(super) async fn log_in_clean(
         &mut self,
         protocol: Protocol,
@@ -197,7 +197,7 @@ impl Wire {
         self.greet(protocol, connect).await.map(drop)
     }
 
-    /// `window`: how many messages it may send before one is acknowledged; only MQTT 5 can say so.
+    /// Connects with a persistent session. `window` is the Receive Maximum, which only MQTT 5 can announce.
     pub(super) async fn log_in(
         &mut self,
         protocol: Protocol,
@@ -292,7 +292,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(20_000))]
 
-        /// Small numbers are lengths and the ids of properties.
+        /// Small numbers are favoured, because they make plausible lengths and property identifiers.
         #[test]
         fn nothing_that_a_broker_sends_makes_it_panic(
             first in prop::sample::select(vec![0x20_u8, 0x30, 0x32, 0x40, 0x62, 0x90, 0xd0, 0xe0]),

@@ -11,10 +11,10 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Changes of users that are remembered. A user's login that lasted for more of them is decided again.
+/// How many changes of users are remembered. A user's login that spans more of them is decided again.
 const KEPT_MAX: usize = 64;
 
-/// Counts the changes of the policy and of users. Raised before shards are told of one.
+/// Counts the changes of the policy and of users. It is incremented before the shards are notified of a change.
 #[derive(Debug, Default)]
 pub(crate) struct Generation {
     count: AtomicU64,
@@ -23,9 +23,9 @@ pub(crate) struct Generation {
 
 #[derive(Debug, Default)]
 struct Changes {
-    /// The last one that concerns every login.
+    /// The generation of the last change that affects every login.
     of_all: u64,
-    /// The serials that each of the latest ones since then has ended, newest first.
+    /// For each of the latest changes since `of_all`, the serials of the users that it voided; newest first.
     voided: VecDeque<Arc<HashSet<u64>>>,
 }
 
@@ -34,7 +34,7 @@ impl Generation {
         self.count.load(Ordering::SeqCst)
     }
 
-    /// Counts a change that concerns only the users with these serials, or else every login.
+    /// Counts a change that affects the users with these serials, or every login if `serials` is `None`.
     pub(super) fn raise(&self, serials: Option<Arc<HashSet<u64>>>) {
         let mut changes = self.changes.lock();
         let generation = self.count.fetch_add(1, Ordering::SeqCst) + 1;
@@ -47,9 +47,8 @@ impl Generation {
         }
     }
 
-    /// Whether no change after `generation` concerns a login of the user with this serial, or of no user.
-    ///
-    /// Other users do not count, or an app that keeps changing its own would hold up the logins of all.
+    /// Returns whether a login that began at `generation` is unaffected by later changes. `serial` is its user's, if
+    /// any. Other users are ignored, or an app that keeps changing its users would delay the logins of all apps.
     pub(crate) fn holds(&self, generation: u64, serial: Option<u64>) -> bool {
         if generation == self.get() {
             return true;

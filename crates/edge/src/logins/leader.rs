@@ -12,10 +12,10 @@ use tokio::{
     time::sleep,
 };
 
-/// While there is no leader.
+/// The delay between retries while there is no leader.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// Dropped without an answer where there is no link, or it is lost.
+/// A request for the leader. The hub drops it without a response if there is no link, or if the link is lost.
 #[derive(Debug)]
 pub(crate) struct Question {
     pub(crate) ask: LoginAsk,
@@ -26,7 +26,7 @@ pub(crate) struct Question {
 pub(super) struct Leader(pub(super) mpsc::Sender<Question>);
 
 impl Leader {
-    /// Until a leader answers: the caller bounds the time.
+    /// Retries until a leader responds, so the caller must apply a timeout.
     pub(super) async fn ask(&self, ask: LoginAsk) -> Result<LoginAnswer, RefuseReason> {
         loop {
             let (answer, answered) = oneshot::channel();

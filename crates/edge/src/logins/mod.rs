@@ -37,20 +37,20 @@ use self::generation::Generation;
 pub(crate) use self::{leader::Question, worker::LoginWorker};
 use crate::messages::Job;
 
-/// What shards, hub and login worker share.
+/// The login state that the shards, the hub and the login worker share.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     policy: ArcSwap<Policy>,
     pub(crate) generation: Generation,
-    /// [`cluster_proto::login::LoginCounts::voided`], once a leader has told it.
+    /// The latest [`cluster_proto::login::LoginCounts::voided`]; `None` until a leader has sent it.
     voided: watch::Sender<Option<u64>>,
-    /// Whether a leader has told the policy. Until then nobody is let in.
+    /// Whether a leader has sent the policy. Until then, no client is admitted.
     is_told: watch::Sender<bool>,
     has_sign_outs: AtomicBool,
     login_worker: OnceLock<LoginWorker>,
 }
 
-/// As the leader told.
+/// The login steps, ACL rules and certificate revocation lists that the leader last sent.
 #[derive(Debug, Default)]
 pub(crate) struct Policy {
     pub(crate) chain: Chain,
@@ -68,11 +68,11 @@ impl Logins {
     }
 
     pub(crate) fn set_login_worker(&self, login_worker: LoginWorker) {
-        // There is one start.
+        // This is called only once, when the edge starts.
         let _ = self.login_worker.set(login_worker);
     }
 
-    /// Has it decided; gives it back if too many are.
+    /// Passes `job` to the login worker. Returns it as the error if there is no worker or too many logins are pending.
     pub(crate) fn begin(self: &Arc<Self>, job: Job) -> Result<(), Box<Job>> {
         match self.login_worker.get() {
             Some(login_worker) => login_worker.begin(self, job),
@@ -80,7 +80,7 @@ impl Logins {
         }
     }
 
-    /// Answers the apps whose rules are others now, unless no connection is concerned.
+    /// Replaces the policy. Returns the apps whose rules changed, or `None` if no open connection can be affected.
     pub(crate) fn follow(
         &self,
         told: Told,
@@ -105,8 +105,8 @@ impl Logins {
         self.has_sign_outs.store(has_sign_outs, Ordering::Relaxed);
     }
 
-    /// Whether this is a client certificate that the leader must admit: to record that the terminal has proven its id, so
-    /// that no user of a step can take it, or to date it after a sign-out.
+    /// Returns whether `grant` is for a client certificate that the leader must admit: to record that the terminal has
+    /// proven its id, so that no user of a login step can claim it, or to assign its issue time after a sign-out.
     pub(crate) fn needs_admission(&self, grant: &Grant) -> bool {
         is_by_certificate(grant)
             && (self.has_sign_outs.load(Ordering::Relaxed) || self.policy().chain.ids().next().is_some())
@@ -126,7 +126,7 @@ impl Policy {
         shown.is_some_and(|shown| login::certificate::is_revoked(&self.revoked, &shown.marks))
     }
 
-    /// Whether [`Self::apply_rules`] needs the terminal's own.
+    /// Returns whether [`Self::apply_rules`] needs the terminal's attributes.
     pub(crate) fn needs_attributes(&self, grant: &Grant) -> bool {
         grant.permissions.follows_rules()
             && grant.rules(self.of(grant.app)).into_iter().any(rules::need_attributes)

@@ -8,7 +8,7 @@ use super::Logins;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Ends with the edge.
+/// Reports the servers' health periodically, until `logins` is dropped.
 pub(super) async fn watch(logins: Weak<Logins>, probes: bool) {
     let mut checks = Checks::default();
     while let Some(policy) = logins.upgrade().map(|logins| logins.policy.load_full()) {

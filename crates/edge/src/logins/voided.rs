@@ -16,7 +16,7 @@ use tokio::{
 use super::{Logins, leader::Leader};
 use crate::messages::ToShard;
 
-/// Changes that shards are told of together.
+/// The maximum number of changes in one message to the shards.
 const TOGETHER_MAX: u64 = 64;
 
 pub(super) async fn follow(
@@ -25,7 +25,7 @@ pub(super) async fn follow(
     leader: Leader,
     shards: Arc<[mpsc::Sender<Vec<ToShard>>]>,
 ) {
-    // Nobody was let in before the first leader told.
+    // No client is admitted before the first count arrives, so earlier changes affect no connection.
     let Ok(Some(mut done)) = told.wait_for(Option::is_some).await.map(|count| *count) else { return };
     while let Ok(Some(count)) = told.wait_for(|count| *count != Some(done)).await.map(|count| *count) {
         let upto = count.min(done + TOGETHER_MAX);
@@ -34,16 +34,17 @@ pub(super) async fn follow(
         let Some(logins) = logins.upgrade() else { return };
         logins.generation.raise(serials.clone());
         for shard in shards.iter() {
-            // One that has ended has no connections.
+            // An error means that the shard has stopped, and so has no connections.
             let _ = shard.send(vec![ToShard::UsersVoided(serials.clone())]).await;
         }
     }
 }
 
-/// `None`: the leader does not know any more, or is of a cluster with another past.
+/// Returns the serials of the users that the changes in `done + 1..=upto` voided. Returns `None` if the leader no
+/// longer remembers them, or if its cluster has a different history.
 async fn serials(leader: &Leader, done: u64, upto: u64) -> Option<HashSet<u64>> {
     let mut serials = (done < upto).then(HashSet::new)?;
-    // All at once: one round trip for each would fall behind an app that changes many users.
+    // Concurrently, because sequential round trips would fall behind an app that changes many users.
     let mut answers = JoinSet::new();
     for (ordinal, leader) in (done + 1..=upto).zip(iter::repeat(leader.clone())) {
         // Health: the caller gets the outcome.

@@ -28,12 +28,12 @@ use crate::{
     metrics as names,
 };
 
-/// Logins under way, each with at most one question to the leader: fewer than its queue of answers holds.
+/// The maximum number of pending logins. Each has at most one request to the leader, whose response queue holds more.
 const JOBS_MAX: usize = login::LOGINS_AT_ONCE_MAX;
 
 #[derive(Debug)]
 pub(crate) struct LoginWorker {
-    /// Taken when it is dropped.
+    /// `None` only during `drop`.
     runtime: Option<Runtime>,
     decider: Arc<Decider>,
     places: Arc<Semaphore>,
@@ -45,12 +45,12 @@ struct Decider {
     shards: Arc<[mpsc::Sender<Vec<ToShard>>]>,
     within: Duration,
     throttle: LoginThrottle,
-    /// By the id of a step that fails; 0 for those who are slowed down, and `u64::MAX` for terminals with another owner.
+    /// Log limiters by the id of a failing step. Key 0 is for throttled logins, and `u64::MAX` for ownership conflicts.
     notices: Mutex<HashMap<u64, LogLimiter>>,
 }
 
 impl LoginWorker {
-    /// `within`: a CONNECT waits no longer. Answers what the hub is to ask the leader.
+    /// Starts the worker, and returns the queue of its requests to the leader. Each login times out after `within`.
     pub(crate) fn open(
         logins: &Arc<Logins>,
         shards: Vec<mpsc::Sender<Vec<ToShard>>>,
@@ -90,7 +90,7 @@ impl LoginWorker {
         let (Some(runtime), Ok(place)) = (&self.runtime, Arc::clone(&self.places).try_acquire_owned()) else {
             return Err(Box::new(job));
         };
-        // In this order: a change in between has it decided again.
+        // The generation is read first, so that a policy change between the two reads causes a retry.
         let generation = logins.generation.get();
         let policy = logins.policy.load_full();
         let decider = Arc::clone(&self.decider);
@@ -102,7 +102,7 @@ impl LoginWorker {
                 if generation > 0 {
                     return decider.decide(&policy, &job, &mut attribution).await;
                 }
-                // The first policy has it decided again. Without one, the edge is ending.
+                // The first policy raises the generation, so the shard retries. An error means that the edge stops.
                 let _ = is_told.wait_for(|is_told| *is_told).await;
                 Err(AuthRefusal::Unavailable)
             };
@@ -110,7 +110,7 @@ impl LoginWorker {
             let result = result.unwrap_or(Err(AuthRefusal::Unavailable));
             let shard = &decider.shards[usize::from(job.conn.shard)];
             let decided = Box::new(Decided { job, generation, result, attribution });
-            // One that has ended waits for nothing.
+            // An error means that the shard has stopped.
             let _ = shard.send(vec![ToShard::Decided(decided)]).await;
             drop(place);
         });
@@ -120,7 +120,7 @@ impl LoginWorker {
 
 impl Drop for LoginWorker {
     fn drop(&mut self) {
-        // It may be dropped within another runtime, where nothing may block.
+        // The worker may be dropped inside another runtime, where blocking is not allowed.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
@@ -166,7 +166,7 @@ impl Decider {
         Ok(grant)
     }
 
-    /// `None`: no step knows it.
+    /// Runs the login steps. Returns `None` if no step recognises the client.
     async fn identify(
         &self,
         policy: &Policy,
@@ -202,7 +202,7 @@ impl Decider {
         }
     }
 
-    /// A device of an app that could not decide must not end up in a later app that happens to admit it too.
+    /// Refuses a device that is new to this app but known to one whose step could not decide, where it may belong.
     async fn wait_for_own_app(
         &self,
         Identity { app, terminal, .. }: &Identity,
