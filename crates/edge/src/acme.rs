@@ -25,7 +25,7 @@ use tokio::{
 use crate::{hub::run::Order, shard::proxy};
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
-/// A further connection ends the oldest, so that idle clients cannot keep the CA out.
+/// At this limit, a new connection closes the oldest, so that idle clients cannot keep the CA out.
 const CONNECTIONS_MAX: usize = 128;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_LEN_MAX: usize = 16 * 1024;
@@ -35,7 +35,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connects the node's TLS configuration with the edge's link to the leader.
 #[derive(Debug)]
 pub struct AcmeLink {
-    /// What the leader last sent.
+    /// The certificate and challenges that the leader last sent.
     pub received: watch::Receiver<PublicTls>,
     pub(crate) hub: mpsc::WeakSender<Order>,
 }

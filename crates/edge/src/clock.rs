@@ -19,13 +19,13 @@ pub(crate) fn now() -> Now {
     Now { ms: now_ms(), wall_ms }
 }
 
-/// Milliseconds since boot, suspended time included: a lease must run out while the machine sleeps.
+/// Returns the milliseconds since boot, including suspended time, so that a lease expires while the machine sleeps.
 pub(crate) fn now_ms() -> EdgeMs {
     let time = clock_gettime(ClockId::Boottime);
     EdgeMs((time.tv_sec as u64) * 1_000 + (time.tv_nsec as u64) / 1_000_000)
 }
 
-/// Seconds since the epoch: what credentials are dated with.
+/// Returns the seconds since the Unix epoch, the unit of the times in credentials.
 pub(crate) fn wall_s() -> u64 {
     now().wall_ms / 1_000
 }

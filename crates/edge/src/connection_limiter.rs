@@ -2,13 +2,13 @@
 //! a PROXY header or a trusted proxy's request that gives the client's address.
 //!
 //! ```text
-//!  accept ► listener's rate, handshakes under way ► [PROXY header] ► address's rate and connections ► TLS, WebSocket, MQTT
-//!              begin_handshake: Handshake                              enter: Place
+//!  accept ► listener's rate, handshakes ► [PROXY header] ► address's rate, connections ► TLS, WebSocket, MQTT
+//!           begin_handshake: Handshake                     enter: Place
 //! ```
 //! Refused connections are counted in a metric, and logged at a limited rate.
 //!
-//! This module has the one lock that shards share. It is taken twice per connection, for one table lookup. Established
-//! connections do not use it.
+//! This module has the lock that shards share. A connection takes it twice when it opens and once when it closes, each
+//! time for one table lookup.
 
 use std::{
     collections::HashMap,
@@ -32,20 +32,20 @@ use crate::{
     metrics::{TLS_FAILURES, TURNED_AWAY},
 };
 
-/// Addresses remembered. Beyond, new ones share the rate of one address.
+/// The maximum number of tracked addresses. Further addresses share the rate limit of a single address.
 const ADDRESSES_MAX: usize = 64 * 1024;
-/// A full table is searched for addresses to forget no more often than this.
+/// The minimum interval between sweeps of a full table for idle addresses.
 const SWEEP_EVERY_MS: u64 = 1_000;
-/// Who may connect how often. In all of them 0 is "any number", except for `handshakes_max`.
+/// The limits on new connections. 0 means no limit, except in `handshakes_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// New connections per second and listener, after a burst of as many.
+    /// The maximum new connections per second and listener, which is also the burst size.
     pub connect_rate: u32,
-    /// The same per source address.
+    /// The maximum new connections per second and source address, which is also the burst size.
     pub connect_rate_per_address: u32,
-    /// Connections at once per source address.
+    /// The maximum number of open connections per source address.
     pub connections_per_address: usize,
-    /// Connections per listener before their first MQTT byte: PROXY header, TLS, WebSocket.
+    /// The maximum number of connections per listener that are in their PROXY, TLS or WebSocket handshake.
     pub handshakes_max: usize,
 }
 
@@ -60,26 +60,26 @@ impl Default for ConnectionLimits {
     }
 }
 
-/// Why a connection was closed before it could say CONNECT.
+/// Why a connection was closed before its CONNECT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Turned {
-    /// The listener's rate.
+    /// The listener's connection rate is exceeded.
     ConnectRate,
-    /// Handshakes under way on the listener.
+    /// The listener has too many handshakes in progress.
     Handshakes,
-    /// The rate of its address.
+    /// The source address's connection rate is exceeded.
     AddressRate,
-    /// Connections of its address.
+    /// The source address has too many open connections.
     AddressConnections,
-    /// Connections of the edge.
+    /// The edge has too many open connections, or is draining.
     Full,
-    /// Its PROXY header.
+    /// Reading the PROXY header failed.
     ProxyHeader,
-    /// Its TLS handshake.
+    /// The TLS handshake failed.
     Tls,
-    /// Its WebSocket handshake.
+    /// The WebSocket handshake failed.
     WebSocket,
-    /// Handshakes that took too long.
+    /// The handshakes timed out.
     TimedOut,
     /// The system lacks file descriptors or memory. A client that was not accepted yet waits in the backlog.
     Accept,
@@ -102,7 +102,7 @@ impl Turned {
         }
     }
 
-    /// Limits are the operator's business; bad handshakes are what every public port sees.
+    /// Returns whether a limit is the cause, which merits a warning. Failed handshakes are normal on a public port.
     fn is_limit(self) -> bool {
         !matches!(self, Self::ProxyHeader | Self::Tls | Self::WebSocket | Self::TimedOut)
     }
@@ -124,15 +124,15 @@ struct State {
     tls_notices: HashMap<(Kind, Cause), LogLimiter>,
 }
 
-/// A connection on its way through its handshakes. Dropped when they are done.
+/// Counts a connection as being in its handshakes, until dropped.
 #[derive(Debug)]
 pub(crate) struct Handshake(Arc<AtomicUsize>);
 
-/// Where a connection comes from, and its place among those of that address. Dropped with the connection.
+/// A connection's source address. It counts against the connection limit of that address until dropped.
 #[derive(Debug)]
 pub(crate) struct Place {
     peer: SocketAddr,
-    /// Where it is counted.
+    /// `None` if the connection is not counted.
     limiter: Option<Arc<ConnectionLimiter>>,
 }
 
@@ -151,10 +151,10 @@ impl ConnectionLimiter {
         **self.limits.load()
     }
 
-    /// A connection to `listener` was accepted.
+    /// Checks a newly accepted connection against the limits of its listener.
     pub(crate) fn begin_handshake(&self, listener: Kind, now_ms: EdgeMs) -> Result<Handshake, Turned> {
         let (count, limits) = (&self.handshakes[listener as usize], self.limits());
-        // Held from here on, so that every early return gives it back.
+        // Created first, so that its `Drop` undoes the increment on every error path.
         let handshake = Handshake(Arc::clone(count));
         if count.fetch_add(1, Ordering::Relaxed) >= limits.handshakes_max {
             return Err(Turned::Handshakes);
@@ -163,7 +163,7 @@ impl ConnectionLimiter {
         if take(bucket, rate(limits.connect_rate), now_ms) { Ok(handshake) } else { Err(Turned::ConnectRate) }
     }
 
-    /// Connections on their way through their handshakes, on all listeners.
+    /// Returns the number of connections that are in their handshakes, on all listeners.
     pub(crate) fn handshakes(&self) -> usize {
         self.handshakes.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
@@ -172,18 +172,18 @@ impl ConnectionLimiter {
     pub(crate) fn source(&self, peer: SocketAddr) -> Option<IpAddr> {
         let limits = self.limits();
         let unlimited = limits.connect_rate_per_address == 0 && limits.connections_per_address == 0;
-        // Of this machine: a proxy without PROXY headers, or a test.
+        // Local peers are exempt, because they are usually a proxy without PROXY headers, or a test.
         (!unlimited && !net::is_local_peer(peer)).then(|| network(peer.ip()))
     }
 
-    /// It comes from `peer`.
+    /// Checks a new connection against the limits of its source address.
     pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: EdgeMs) -> Result<Place, Turned> {
         let Some(source) = self.source(peer) else { return Ok(Place::uncounted(peer)) };
         let is_counted = self.state().addresses.enter(source, &self.limits(), now_ms)?;
         Ok(Place { peer, limiter: is_counted.then(|| Arc::clone(self)) })
     }
 
-    /// Counts a connection that was turned away, and now and then tells of it. `peer` is absent where there is none yet.
+    /// Counts a rejected connection, and logs it at a limited rate. `peer` is `None` if the address is not known yet.
     pub(crate) fn turned(&self, listener: Kind, why: Turned, peer: Option<IpAddr>, now_ms: EdgeMs) {
         counter!(TURNED_AWAY, "listener" => listener.name(), "reason" => why.name()).increment(1);
         let notice = self.state().notices.entry((listener, why)).or_default().take(now_ms);
@@ -204,7 +204,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// Counts a failed TLS handshake. Each cause has its own rate of log lines, so that scanners hide no device.
+    /// Counts a failed TLS handshake. Logs are rate limited per cause, so that scanners do not drown out devices.
     pub(crate) fn tls_failed(&self, listener: Kind, failure: &Failure, peer: IpAddr, now_ms: EdgeMs) {
         let notice = self.state().tls_notices.entry((listener, failure.cause)).or_default().take(now_ms);
         let listener = listener.name();
@@ -232,12 +232,12 @@ impl Drop for Handshake {
 }
 
 impl Place {
-    /// One that no limit holds for.
+    /// Returns a `Place` that counts against no limit.
     pub(crate) fn uncounted(peer: SocketAddr) -> Self {
         Self { peer, limiter: None }
     }
 
-    /// Who it is, as a proxy says where one does.
+    /// Returns the client's address, which a proxy may have supplied.
     pub(crate) fn peer(&self) -> SocketAddr {
         self.peer
     }
@@ -251,7 +251,7 @@ impl Drop for Place {
     }
 }
 
-/// What one owner of addresses has: an IPv4 address, an IPv6 /64.
+/// Returns the key for limits per address: an IPv4 address, or the /64 of an IPv6 address, which has a single owner.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
@@ -262,12 +262,12 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-/// So many per second, after a burst of as many. `None`: any number.
+/// Returns a rate whose burst size is `per_s`, or `None` if `per_s` is 0, which means no limit.
 fn rate(per_s: u32) -> Option<Rate> {
     Rate::new(per_s.into(), per_s.into())
 }
 
-/// Takes one if it may be taken now; a bucket that is used for the first time is full.
+/// Takes a token, and returns whether one was available. A bucket starts full.
 fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs) -> bool {
     let Some(rate) = rate else { return true };
     let bucket = bucket.get_or_insert(TokenBucket::full(rate, now_ms.0));
@@ -278,11 +278,11 @@ fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs) ->
     may
 }
 
-/// What is remembered of addresses.
+/// The rate limits and connection counts of source addresses.
 #[derive(Debug, Default)]
 struct Addresses {
     known: HashMap<IpAddr, Known>,
-    /// Shared by addresses that found no place in the table.
+    /// The bucket shared by the addresses that do not fit into `known`.
     others: Option<TokenBucket>,
     sweep_at_ms: EdgeMs,
 }
@@ -294,7 +294,7 @@ struct Known {
 }
 
 impl Addresses {
-    /// Whether the connection is counted, and has to [`Addresses::leave`].
+    /// Returns whether the connection was counted, in which case the caller must later call [`Addresses::leave`].
     fn enter(&mut self, network: IpAddr, limits: &ConnectionLimits, now_ms: EdgeMs) -> Result<bool, Turned> {
         let rate = rate(limits.connect_rate_per_address);
         if !self.known.contains_key(&network) && !self.has_room(rate, now_ms) {
@@ -318,7 +318,7 @@ impl Addresses {
         }
     }
 
-    /// A full table forgets who has no connection and may connect as often as anybody.
+    /// Returns whether a new address fits. A full table first evicts addresses with no connections and a full bucket.
     fn has_room(&mut self, rate: Option<Rate>, now_ms: EdgeMs) -> bool {
         if self.known.len() >= ADDRESSES_MAX && now_ms >= self.sweep_at_ms {
             self.sweep_at_ms = now_ms + SWEEP_EVERY_MS;

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
 use cluster_proto::{AppId, Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Counts of one shard, a byte each.
+/// The number of one-byte counters per shard.
 const COUNTS: usize = 1 << 16;
 
-/// The filters of a shard, counted by their hashes: a counting Bloom filter with one hash function. A topic whose count
-/// is 0 has no subscriber here; one with another count may have one.
+/// A counting Bloom filter, with one hash function, of a shard's topic filters. A topic has no subscriber on the shard
+/// if all its counters are 0.
 ///
-/// Written by its shard alone, before SUBACK; read by all others without a lock. Whoever publishes after the SUBACK has
-/// heard of it through the kernel, which orders the two.
+/// Only the owning shard writes it, before SUBACK, and other threads read it without a lock. Relaxed ordering suffices:
+/// a client that publishes after the SUBACK has learnt of it through the kernel, which orders the write and the read.
 #[derive(Debug)]
 pub(crate) struct Interest {
     counts: Box<[AtomicU8]>,
@@ -21,13 +21,13 @@ pub(crate) struct Interest {
     has_best_effort: AtomicBool,
 }
 
-/// The counts that say whether a topic may have subscribers.
+/// The indices of the counters to check for a topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Places([usize; 3]);
 
 impl Places {
-    /// `None` for a retained message, which goes wherever there are subscribers: a subscription that is being made gets
-    /// what was retained before, and must not miss this one.
+    /// Returns `None` for a retained message, which goes to every shard with any subscriber. A subscription in progress
+    /// may receive only the previously retained message, and must not miss this one.
     pub(crate) fn of(message: &Message) -> Option<Self> {
         (!message.retain).then(|| Self::at(message.app, &message.topic))
     }
@@ -48,16 +48,16 @@ impl Default for Interest {
 }
 
 impl Interest {
-    /// A filter has its first subscriber.
+    /// Adds a filter that has gained its first subscriber.
     pub(crate) fn add(&self, app: AppId, filter: &str) {
         self.filters.fetch_add(1, Relaxed);
         self.change(app, filter, |count| count.saturating_add(1));
     }
 
-    /// A filter lost its last subscriber.
+    /// Removes a filter that has lost its last subscriber.
     pub(crate) fn remove(&self, app: AppId, filter: &str) {
         self.filters.fetch_sub(1, Relaxed);
-        // What was too much to be counted stays: at worst a thread is woken in vain.
+        // A saturated counter is never decremented. At worst, the shard is woken needlessly.
         self.change(app, filter, |count| if count == u8::MAX { count } else { count.saturating_sub(1) });
     }
 
@@ -70,7 +70,7 @@ impl Interest {
         self.has_best_effort.load(Relaxed)
     }
 
-    /// `None`: whether there are subscribers at all.
+    /// Returns whether a topic may have subscribers. With `None`, returns whether the shard has any subscribers.
     pub(crate) fn may_match(&self, places: Option<&Places>) -> bool {
         match places {
             Some(places) => places.0.iter().any(|place| self.counts[*place].load(Relaxed) > 0),
@@ -90,7 +90,7 @@ impl Interest {
     }
 }
 
-/// Stands for a first level that is a wildcard; no topic has it.
+/// The key for filters whose first level is a wildcard. No topic has this level.
 const ANY_LEVEL: &str = "+";
 
 fn first_level(topic: &str) -> &str {
@@ -98,12 +98,12 @@ fn first_level(topic: &str) -> &str {
     end.map_or(topic, |end| &topic[..end])
 }
 
-/// Of a filter without wildcards.
+/// Returns the counter index for a filter without wildcards.
 fn exact(app: AppId, filter: &str) -> usize {
     place(app, 0, filter)
 }
 
-/// Of filters with wildcards, by their first level.
+/// Returns the counter index for the wildcard filters with this first level.
 fn below(app: AppId, level: &str) -> usize {
     place(app, 1, level)
 }

@@ -9,8 +9,8 @@ use std::sync::{
 use bytes::Bytes;
 use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT};
 
-/// While this many bytes are charged, no further large packet is read. One packet may go beyond, so every size gets its
-/// turn. Together they stay below the 64 MiB that may wait for the leader's log.
+/// While this many bytes are charged, no further large packet is read. One packet may exceed the budget, so that no
+/// size starves. The total stays below the 64 MiB that may wait for the leader's log.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The connection of a large packet that arrives more slowly is closed.
 const BYTES_PER_MS_MIN: usize = 10;
@@ -28,7 +28,7 @@ pub(crate) struct Charge {
     total: Arc<AtomicUsize>,
 }
 
-/// A large packet that has its room in the budget, and is not complete.
+/// An incomplete large packet, with its reservation in the budget.
 #[derive(Debug)]
 pub(crate) struct Arriving {
     since_ms: EdgeMs,
@@ -48,7 +48,7 @@ impl LargeBudget {
         (before < BYTES_MAX).then_some(charge)
     }
 
-    /// Returns the same bytes. If they are large, they count until their last reference is dropped, whatever the room.
+    /// Returns the same bytes. Large ones are charged until their last reference is dropped, even beyond the budget.
     #[inline]
     pub(crate) fn hold(&self, bytes: Bytes) -> Bytes {
         if bytes.len() <= MQTT_PACKET_LEN_DEFAULT {
@@ -58,7 +58,7 @@ impl LargeBudget {
         Bytes::from_owner(Charged { bytes, _charge: charge })
     }
 
-    /// Also returns how much was charged before.
+    /// Charges `len` bytes, and also returns the previous total.
     fn charge(&self, len: usize) -> (usize, Charge) {
         (self.0.fetch_add(len, Ordering::Relaxed), Charge { len, total: Arc::clone(&self.0) })
     }

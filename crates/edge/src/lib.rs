@@ -86,54 +86,54 @@ use self::{
     shared::EdgeShared,
 };
 
-/// Batches in a shard's inbox. When full, the hub gathers, and then stops taking deliveries from the leader; other
-/// shards drop their QoS 0 messages.
+/// The capacity of a shard's inbox, in batches. While it is full, the hub buffers messages and then stops reading
+/// deliveries from the leader, and other shards drop their QoS 0 messages for this shard.
 const INBOX_MAX: usize = 1_024;
-/// Batches of all shards that the hub has not taken. When full, shards gather.
+/// The capacity of the hub's inbox, in batches from all shards. While it is full, shards buffer their messages.
 const HUB_INBOX_MAX: usize = 1_024;
-/// Connections of bridges that the first shard has not taken. When full, bridges wait.
+/// The capacity of the queue of bridge connections for the first shard. While it is full, bridges wait.
 const SEATS_MAX: usize = 16;
 
-/// What an operator may lower.
+/// The limits and options that an operator can set.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Connections at once; beyond, they are closed at once. One file descriptor each.
+    /// The maximum number of open connections; further ones are closed at once. Each uses one file descriptor.
     pub connections_max: usize,
-    /// Connections of one app at once; 0: any number.
+    /// The maximum number of open connections per app; 0 means no limit.
     pub connections_per_app: usize,
-    /// Who may connect how often.
+    /// The limits on new connections.
     pub limiter: ConnectionLimits,
-    /// A verified client certificate lets somebody in, as the terminal of its common name.
+    /// Whether a verified client certificate authenticates a client, with its common name as the terminal id.
     pub certificates_let_in: bool,
-    /// PUBLISH packets per second of one connection; 0: any number.
+    /// The maximum PUBLISH packets per second and connection; 0 means no limit.
     pub publish_rate: u32,
-    /// Bytes of PUBLISH packets per second of one connection; 0: any number.
+    /// The maximum bytes of PUBLISH packets per second and connection; 0 means no limit.
     pub publish_bytes_rate: u64,
-    /// Longest keep alive, seconds; 0: any.
+    /// The maximum Keep Alive in seconds; 0 means no limit.
     pub keep_alive_s_max: u16,
     /// See [`fabric_core::mqtt::SessionConfig::strict_receive_maximum`].
     pub strict_receive_maximum: bool,
     /// See [`fabric_core::mqtt::SessionConfig::ordered_qos0`].
     pub ordered_qos0: bool,
-    /// The members of shares return no credit, so their windows do not grow.
+    /// Whether the members of shares return no credit, so that their windows do not grow.
     pub fixed_share_window: bool,
-    /// A connection whose output is full is closed even if its terminal reads.
+    /// Whether a connection whose output is full is closed even if its terminal is reading.
     pub disconnect_on_full_output: bool,
-    /// A CONNECT waits this long for a leader, and up to four times as long for the response of one.
+    /// How long a CONNECT waits for a leader. It waits up to four times as long for the leader's response.
     pub bind_timeout: Duration,
-    /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
+    /// How long the edge may hear from no control node on another machine before it disconnects its terminals.
     pub isolation_grace: Duration,
     /// Whether idle login hooks and key sets are tested.
     pub probes_logins: bool,
-    /// Between turning unready and refusing terminals: load balancers notice meanwhile.
+    /// The delay between reporting unready and refusing terminals, so that load balancers notice first.
     pub drain_notice: Duration,
-    /// Between two rounds of `$SYS` topics; zero: never.
+    /// The interval at which `$SYS` topics are published; zero disables them.
     pub sys_interval: Duration,
-    /// Clients without credentials may read `$SYS` topics.
+    /// Whether clients without credentials may read `$SYS` topics.
     pub anonymous_sys: bool,
-    /// What one session may use.
+    /// The limits of each session.
     pub session: SessionConfig,
-    /// Payloads kept for deliveries to come.
+    /// The capacity of the payload cache, in bytes.
     pub payload_cache_bytes: usize,
 }
 
@@ -187,37 +187,37 @@ pub trait Configuration: fmt::Debug + Send + Sync {
     fn own(&self) -> watch::Receiver<NodeSettings>;
 }
 
-/// What an edge is.
+/// The configuration of an edge.
 #[derive(Clone, Debug)]
 pub struct EdgeOptions {
-    /// Its node.
+    /// The edge's node id.
     pub node: NodeId,
-    /// Where it is reached; told to the leader. An empty `mqtt` becomes the address of the first listener.
+    /// The addresses that the edge reports to the leader. An empty `mqtt` becomes the address of the first listener.
     pub addresses: NodeAddresses,
-    /// Where terminals of other edges may be sent when those go down, `host:port`, by the kind of listener they came to.
+    /// The `host:port` to which other edges may redirect their terminals, for each kind of listener.
     pub reached: Vec<(Kind, String)>,
-    /// Where it listens.
+    /// The listeners to open.
     pub listeners: Listeners,
-    /// Link addresses of control nodes, `host:port`; at least one.
+    /// The link addresses of control nodes, as `host:port`; at least one.
     pub control_seeds: Vec<String>,
-    /// Threads that serve terminals; 0: one per processor.
+    /// The number of threads that serve terminals; 0 means one per processor.
     pub shards: usize,
-    /// Whether clients without a credential are let in.
+    /// Whether clients without a credential may connect.
     pub anonymous: bool,
     /// The limits while the cluster has no settings.
     pub limits: Limits,
     /// Without it, the edge ignores the cluster's settings.
     pub configuration: Option<Arc<dyn Configuration>>,
-    /// Follows what the leader tells.
+    /// The cluster's level, which the edge updates from the leader's frames.
     pub level: ToldLevel,
-    /// Who follows terminals and pushes.
+    /// The node's live traces of terminals and pushes.
     pub live_traces: LiveTraces,
 }
 
-/// Whether terminals can connect, and pushes reach them; or why not.
+/// `Ok` if terminals can connect and receive pushes; otherwise the reason why they cannot.
 pub type Readiness = Result<(), String>;
 
-/// A running edge. Dropping it stops it without good-bye; see [`EdgeHandle::drain`].
+/// A running edge. Dropping the handle stops the edge abruptly; [`EdgeHandle::drain`] stops it gracefully.
 #[derive(Debug)]
 pub struct EdgeHandle {
     listeners: Vec<(Kind, SocketAddr)>,
@@ -229,17 +229,16 @@ pub struct EdgeHandle {
     hub: JoinHandle<()>,
 }
 
-/// An edge in numbers.
+/// The connection counts of an edge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EdgeStats {
-    /// Connections open.
+    /// The number of open connections.
     pub connections: usize,
-    /// Terminals bound, as of the last second.
+    /// The number of bound terminals, updated once a second.
     pub bound: usize,
 }
 
-/// Opens the listeners and starts the threads; the hub is a task of `hub_runtime`. The edge looks for its leader from then
-/// on.
+/// Opens the listeners, starts the threads, and spawns the hub on `hub_runtime`. The hub then dials the leader.
 pub async fn start(
     options: EdgeOptions,
     dialler: impl Into<Dialler>,
@@ -318,27 +317,27 @@ pub async fn start(
 }
 
 impl EdgeHandle {
-    /// Follows whether the edge has resumed with a leader.
+    /// Returns a receiver of the edge's readiness, which requires that it has resumed with a leader.
     pub fn ready(&self) -> watch::Receiver<Readiness> {
         self.ready.clone()
     }
 
-    /// Follows whether an operator has drained the edge. Known before it is ready.
+    /// Returns a receiver of whether an operator has drained the edge. The value is set before the edge is ready.
     pub fn drained(&self) -> watch::Receiver<bool> {
         self.drained.clone()
     }
 
-    /// Where this kind is listened for.
+    /// Returns the local address of the listener of this kind.
     pub fn address(&self, kind: Kind) -> Option<SocketAddr> {
         self.listeners.iter().find(|(other, _)| *other == kind).map(|(_, address)| *address)
     }
 
-    /// The edge in numbers.
+    /// Returns the current connection counts.
     pub fn stats(&self) -> EdgeStats {
         EdgeStats { connections: self.shared.connections(), bound: self.shared.bound() }
     }
 
-    /// Tells, whenever it is called, how many connections are open and how many may be.
+    /// Returns a function that returns the current and the maximum number of open connections.
     pub fn occupancy(&self) -> impl Fn() -> (usize, usize) + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
         move || (shared.connections(), shared.connections_max)
@@ -360,22 +359,22 @@ impl EdgeHandle {
         }
     }
 
-    /// Sends terminals away as fast as the other edges take them, and fast enough to be done `within` this time. Returns
-    /// when the rest may go at once, by [`Self::drain`]: they are few, or no other edge is left.
+    /// Redirects terminals as fast as the other edges accept them, and fast enough to finish `within` this time.
+    /// Returns when [`Self::drain`] may close the rest at once, because few remain or no other edge is left.
     pub async fn leave(&self, within: Duration) {
         let (done, left) = oneshot::channel();
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
-        // An error on either way is a hub that has ended.
+        // An error from either channel means that the hub has stopped.
         if self.orders.send(Order::Leave(within_ms, done)).await.is_ok() {
             let _ = left.await;
         }
     }
 
-    /// Stops listening, tells every terminal that the edge goes down, has what they left committed, and ends the
-    /// threads; after `deadline` it ends them anyway.
+    /// Stops listening, disconnects every terminal, waits up to `deadline` for the commit of their receipts, and stops
+    /// the threads.
     pub async fn drain(self, deadline: Duration) {
         let (done, drained) = oneshot::channel();
-        // An error on either way is a hub that has ended.
+        // An error from either channel means that the hub has stopped.
         if self.orders.send(Order::Drain(done)).await.is_ok() && timeout(deadline, drained).await.is_err() {
             tracing::warn!(
                 "the edge did not drain in time; messages whose receipts were not committed will be delivered again"

@@ -13,45 +13,45 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::proxies::Proxies;
 
-/// Connections the kernel keeps for a shard that is busy: a reconnect storm is tens of thousands within seconds.
+/// The accept backlog of each shard's socket. A reconnect storm brings tens of thousands of connections within seconds.
 const BACKLOG: i32 = 4_096;
 
-/// One address where terminals connect.
+/// The configuration of one MQTT listener.
 #[derive(Clone, Debug)]
 pub struct Listener {
-    /// What is spoken there.
+    /// The listener's transport.
     pub kind: Kind,
-    /// The address to listen on. Port 0: a free one.
+    /// The address to listen on. Port 0 selects a free port.
     pub address: SocketAddr,
-    /// Every connection begins with a PROXY protocol header.
+    /// Whether every connection begins with a PROXY protocol header.
     pub proxy_protocol: bool,
 }
 
-/// Where terminals connect.
+/// The configuration of an edge's MQTT listeners.
 #[derive(Clone, Debug, Default)]
 pub struct Listeners {
-    /// At most one of each kind.
+    /// The listeners; at most one of each kind.
     pub listeners: Vec<Listener>,
-    /// Certificates; needed where a kind has TLS.
+    /// The TLS configuration, which is required if any listener uses TLS.
     pub tls: Option<Arc<TlsSlot>>,
     /// The HTTP proxies in front of the WebSocket listeners.
     pub proxies: Proxies,
 }
 
-/// A listener as one shard has it.
+/// One shard's socket for a listener.
 #[derive(Debug)]
 pub(crate) struct Bound {
     pub(crate) kind: Kind,
     pub(crate) socket: TcpListener,
     pub(crate) proxy_protocol: bool,
-    /// Present where the kind has TLS.
+    /// `Some` if the listener uses TLS.
     pub(crate) tls: Option<Arc<TlsSlot>>,
 }
 
 /// Why an edge cannot listen.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// The system refuses.
+    /// The socket cannot be opened.
     #[error("cannot listen for MQTT on {address}: {source}{}", hint(.source))]
     Bind {
         /// The address to listen on.
@@ -59,25 +59,23 @@ pub enum ListenError {
         /// The I/O error.
         source: io::Error,
     },
-    /// An edge that nobody could connect to.
+    /// No listener is configured.
     #[error("an edge needs a listener for MQTT")]
     None,
-    /// A listener with TLS, and no certificate.
+    /// A listener uses TLS, but there is no certificate.
     #[error("MQTT over {} needs a certificate", .0.name())]
     NoCertificate(Kind),
 }
 
-/// Listeners that are open.
 #[derive(Debug)]
 pub(crate) struct Open {
-    /// For each shard its sockets.
     pub(crate) by_shard: Vec<Vec<Bound>>,
-    /// Where each kind is listened for; at least one.
+    /// The local address of each listener; never empty.
     pub(crate) addresses: Vec<(Kind, SocketAddr)>,
 }
 
 impl Listeners {
-    /// Opens all of them.
+    /// Opens one socket for each listener and shard.
     pub(crate) fn open(&self, shards: usize) -> Result<Open, ListenError> {
         let mut by_shard: Vec<Vec<Bound>> = (0..shards).map(|_| Vec::new()).collect();
         let mut addresses = Vec::new();
@@ -104,7 +102,7 @@ fn hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// `shards` sockets on `address`. Port 0: one free port for all of them.
+/// Opens `shards` sockets on `address`. With port 0, they all share one free port.
 fn bind_all(address: SocketAddr, shards: usize) -> Result<(Vec<TcpListener>, SocketAddr), ListenError> {
     let failed = |source| ListenError::Bind { address, source };
     let first = bind_first(address).map_err(failed)?;
@@ -116,8 +114,8 @@ fn bind_all(address: SocketAddr, shards: usize) -> Result<(Vec<TcpListener>, Soc
     Ok((sockets, address))
 }
 
-/// Sockets that share a port do not notice each other, not even those of another process. So the port is taken once
-/// without sharing, to see that it is free. That probe does not listen: a client that reached it would be reset.
+/// `SO_REUSEPORT` hides a conflict with other sockets that set it, even those of another process. So a probe first
+/// binds the port without that option. The probe does not listen, because a client that reached it would be reset.
 fn bind_first(address: SocketAddr) -> io::Result<TcpListener> {
     let probe = TcpListener::from(bind(address, false)?);
     let address = probe.local_addr()?;
@@ -136,7 +134,7 @@ fn bind(address: SocketAddr, share: bool) -> io::Result<Socket> {
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(share)?;
     socket.set_nonblocking(true)?;
-    // Small answers must not wait for more. Connections inherit it.
+    // Small responses must not be delayed. Accepted connections inherit the option.
     socket.set_tcp_nodelay(true)?;
     socket.bind(&address.into())?;
     Ok(socket)

@@ -8,25 +8,25 @@ use metrics::counter;
 
 use crate::metrics as names;
 
-/// Between two log lines about the same limit; what happens meanwhile is counted in the next.
+/// The minimum interval between log lines about the same limit. Each line counts those suppressed before it.
 const LINE_EVERY_MS: u64 = 10_000;
 
-/// A limit, and what is done about whoever is over it.
+/// A limit that the edge enforces. Each variant describes what happens to a connection that exceeds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limit {
-    /// CONNECT is refused: quota exceeded.
+    /// The CONNECT is refused with Quota exceeded.
     ConnectionsPerApp,
-    /// Nothing is read from the connection for a while.
+    /// Reading from the connection pauses.
     PublishRate,
-    /// The same.
+    /// Reading from the connection pauses.
     PublishBytesRate,
-    /// The connection is closed: it does not read what it must be told.
+    /// The connection is closed, because it does not read its output.
     Output,
-    /// Nothing is read from the connection until its large packet finds room in memory.
+    /// Reading pauses until there is memory for the connection's large packet.
     LargePackets,
-    /// The connection is closed: its large packet arrives too slowly.
+    /// The connection is closed, because its large packet arrives too slowly.
     SlowPacket,
-    /// The connection is closed: a packet is too large.
+    /// The connection is closed, because a packet is too large.
     PacketSize,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Oversized {
     pub(crate) size: usize,
     /// The value of `mqtt.packet_size_max`.
     pub(crate) setting: usize,
-    /// What the cluster's level allows.
+    /// The maximum size that the cluster's level allows.
     pub(crate) of_level: usize,
 }
 
@@ -52,11 +52,11 @@ impl Oversized {
     }
 }
 
-/// Log lines of one thread. One place per limit, and one for denied publishes.
+/// The log limiters of one thread: one for each limit, and one for denied publishes.
 #[derive(Debug, Default)]
 pub(crate) struct Notices([LogLimiter; 7], LogLimiter);
 
-/// One limit's log lines.
+/// Rate limits one kind of log line.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimiter {
     next_ms: EdgeMs,
@@ -130,7 +130,7 @@ impl Notices {
         );
     }
 
-    /// A limit was enforced.
+    /// Counts the enforcement of a limit, and logs it at a limited rate.
     pub(crate) fn limited(&mut self, now_ms: EdgeMs, limit: Limit, terminal: Option<&TerminalId>) {
         counter!(names::LIMITED, "limit" => limit.name()).increment(1);
         let Some(silent) = self.0[limit as usize].take(now_ms) else { return };
@@ -146,7 +146,7 @@ impl Notices {
 }
 
 impl LogLimiter {
-    /// Whether to write a line, and for how many it stands besides.
+    /// If a line may be logged now, returns the number of lines suppressed since the last one.
     pub(crate) fn take(&mut self, now_ms: EdgeMs) -> Option<u64> {
         if now_ms < self.next_ms {
             self.silent += 1;

@@ -24,8 +24,8 @@ use login::Attempt;
 
 use crate::{codec::Outgoing, metadata::Carried};
 
-/// Names a connection for as long as the edge lives: its shard, its place there, and a serial number that is never
-/// given twice. The leader knows it by the number of its Bind ([`BoundPart::bind_no`]).
+/// Identifies a connection by its shard, its slot there, and a serial number that the edge never reuses. The leader
+/// identifies the connection by the number of its `Bind` ([`BoundPart::bind_no`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ConnId {
     pub(crate) shard: u16,
@@ -33,40 +33,40 @@ pub(crate) struct ConnId {
     pub(crate) serial: u64,
 }
 
-/// Counts links: what came over an earlier one is void.
+/// Numbers an edge's successive links, so that deliveries from an earlier link can be discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct LinkNo(pub(crate) u64);
 
-/// Hub to shard, in order.
+/// A message to a shard, usually from the hub. Each sender's messages arrive in order.
 #[derive(Debug)]
 pub(crate) enum ToShard {
-    /// From the leader, in dispatch order.
+    /// A delivery from the leader, in dispatch order.
     Deliver(LinkNo, ShardDelivery),
-    /// A payload that deliveries wait for; `None`: it is gone.
+    /// A payload that deliveries wait for; `None` if the leader no longer has it.
     Payload(PushId, Option<Outgoing>),
-    /// A QoS 0 message for whoever subscribes here: from another shard, or relayed by the leader.
+    /// A QoS 0 message for this shard's subscribers, from another shard or relayed by the leader.
     Transient(Untracked),
-    /// The same for these terminals alone: each is the member of a share that was chosen to get it.
+    /// A QoS 0 message only for these terminals, each of which is the chosen member of a share.
     TransientTo(Untracked, Vec<TerminalNo>),
-    /// The answer to [`ToHub::Bind`].
+    /// The response to [`ToHub::Bind`].
     Bound(ConnId, Result<Box<BoundPart>, RefuseReason>),
-    /// The answer to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
+    /// The response to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
     Changed(ConnId, RequestNo, Result<Changed, RefuseReason>),
     /// The connection's terminal was registered with this number.
     Registered(ConnId, TerminalNo),
-    /// The answer to [`ToHub::ConfirmFilters`].
+    /// The response to [`ToHub::ConfirmFilters`].
     FiltersConfirmed(ConnId, RequestNo),
-    /// The answer to [`ToHub::RenewWill`].
+    /// The response to [`ToHub::RenewWill`].
     WillRenewed(ConnId),
-    /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
+    /// The response to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
-    /// The answers to [`ToHub::Bundle`].
+    /// The responses to [`ToHub::Bundle`].
     PublishedAll(Vec<(Asker, PublishResult)>),
-    /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to its position.
+    /// The response to [`ToHub::Relay`]. Every shard has been sent the pushes up to the message's position.
     Relayed(ConnId, RequestNo, Order),
-    /// The answer to [`ToHub::Step`] and [`ToHub::AwaitReceipts`]: it is committed.
+    /// The response to [`ToHub::Step`] and [`ToHub::AwaitReceipts`], sent after the commit.
     Recorded(ConnId, RequestNo),
-    /// The answer to [`ToHub::Retained`].
+    /// The response to [`ToHub::Retained`].
     Retained(ConnId, RequestNo, Result<RetainedPage, RefuseReason>),
     /// The response to [`ToHub::FetchMetadata`]; `None` if the push is purged.
     Metadata(PushId, Option<PushMetadata>),
@@ -76,39 +76,39 @@ pub(crate) enum ToShard {
     Values(ConnId, PushId, Vec<(String, String)>),
     /// The response to [`ToHub::CheckShown`].
     ShownChecked(ConnId, Option<RequestNo>, Result<Vec<Recall>, RefuseReason>),
-    /// A push to these terminals is recalled. The hub does not repeat this, so it counts even without a lease.
+    /// A push to these terminals is recalled. The hub does not repeat this, so it applies even without a lease.
     Recalled(Recall, TerminalSet),
     /// Close this connection.
     Close(ConnId, CloseCause),
     /// Close every connection; a new incarnation begins.
     CloseAll(CloseCause),
-    /// Credentials are void: close whoever has one.
+    /// Close the connections of this terminal or app whose credentials were issued at or before this time.
     Revoked(AppId, Option<TerminalId>, u64),
-    /// A key has left the keyring: what it signed is void.
+    /// A key was removed from the keyring, so the credentials that it signed are invalid.
     KeyRetired,
-    /// Other apps drop denied publishes than before.
+    /// The set of apps that drop denied publishes has changed.
     DroppingAppsChanged,
     /// The limits or the rules for client certificates may have changed.
     SettingsChanged,
     /// The result of a login, from the login worker.
     Decided(Box<Decided>),
-    /// A login step is gone, certificates are revoked, or these apps have other rules.
+    /// A login step was removed, the revocation lists changed, or the ACL rules of these apps changed.
     LoginsChanged(Arc<HashSet<AppId>>),
-    /// The users with these serials were changed or removed; `None`: any may have been.
+    /// The users with these serials were changed or removed. `None` means that any user may have been.
     UsersVoided(Option<Arc<HashSet<u64>>>),
     /// A terminal has new attributes.
     Attributes(TerminalNo, Box<cluster_proto::rows::Attributes>),
-    /// Tell of all terminals, for Resume; answered with [`ToHub::Report`].
+    /// Requests the state of all terminals for `Resume`. The response is [`ToHub::Report`].
     Report(LinkNo),
     /// Withdraws a push while the edge resumes, and so needs no live link.
     Withdrawn(PushId, TerminalSet),
-    /// The link is live: whoever is catching up pulls.
+    /// The link is live, so the sessions that are catching up may pull.
     LinkLive(LinkNo),
-    /// The lease is valid (again): what was queued without one may be handed out.
+    /// The lease has become valid, so the deliveries that were queued without one may be written.
     Leased,
     /// The link is lost.
     LinkLost,
-    /// Close so many connections that have their CONNACK.
+    /// Close this many connections that have received their CONNACK.
     SendAway(usize, Leave),
     /// Stop listening and close every connection.
     Drain,
@@ -116,7 +116,7 @@ pub(crate) enum ToShard {
     Stop,
 }
 
-/// A message without status.
+/// A message whose delivery status is not tracked.
 #[derive(Clone, Debug)]
 pub(crate) struct Untracked {
     pub(crate) message: Outgoing,
@@ -124,70 +124,68 @@ pub(crate) struct Untracked {
     pub(crate) order: Order,
 }
 
-/// Why terminals are sent away.
+/// Why the edge disconnects terminals.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Leave {
-    /// Other edges are to have them.
+    /// The terminals are to move to other edges.
     Elsewhere,
-    /// This edge reaches no control node, and knows nothing of other edges.
+    /// The edge cannot reach a control node, so it knows no edge to redirect them to.
     CutOff,
 }
 
 /// A shard's part of a [`cluster_proto::link::Deliver`].
 #[derive(Debug)]
 pub(crate) enum ShardDelivery {
-    /// A push for these terminals, all of this shard.
+    /// A push for terminals of this shard.
     Push(PushPart),
-    /// The shard decodes the messages, so that one thread allocates and frees.
+    /// The shard decodes the messages, so that the same thread allocates and frees them.
     Bundle(BundleTimes, Bundle<DirectPart>),
-    /// A page for one terminal.
+    /// A page of the pushes that one terminal is owed.
     Owed {
-        /// The terminal.
         no: TerminalNo,
-        /// Its binding.
         epoch: Epoch,
         /// In dispatch order.
         pushes: Vec<OwedPart>,
-        /// The last page.
+        /// Whether this is the last page.
         live: bool,
     },
-    /// Take back what was not written.
+    /// Withdraw a push from those of these terminals to which it has not been written.
     Withdraw(PushId, TerminalSet),
-    /// A push for a share, for this member.
+    /// A push to a share, assigned to this member.
     Shared(TerminalNo, Queued<Outgoing>),
     /// Like one [`Self::Shared`] for each message, which the shard decodes.
     SharedBundle(Bundle<(TerminalNo, Queued<Outgoing>)>),
-    /// Take back what a member holds for its share.
+    /// Withdraw a push that a member holds for its share.
     WithdrawShared(SharedInFlight, Option<Assignment>),
     /// See [`cluster_proto::link::Deliver::Reclaim`].
     Reclaim(SharedInFlight, Option<Assignment>),
-    /// Terminals that have to pull.
+    /// These terminals have missed pushes and must pull.
     Behind(TerminalSet),
     /// See [`cluster_proto::link::Deliver::Rewind`].
     Rewind(TerminalSet),
 }
 
-/// A binding, and what the session goes on with.
+/// A new binding, and the state from which its session continues.
 #[derive(Debug)]
 pub(crate) struct BoundPart {
     pub(crate) bound: Bound,
     /// `Bind::bind_no`.
     pub(crate) bind_no: u64,
-    /// For each of `bound.outbound`; where a payload is needed and not here, [`ToShard::Payload`] follows.
+    /// One entry for each of `bound.outbound`. If a needed payload is missing, [`ToShard::Payload`] follows.
     pub(crate) outbound: Vec<Queued<Outgoing>>,
-    /// The will or messages of an earlier connection may be under way.
+    /// Whether the will or messages of an earlier connection may still be in transit.
     pub(crate) follows: bool,
-    /// What that connection did not get to.
+    /// The retained messages that the earlier connection had not been written yet.
     pub(crate) retained: Vec<RetainedRest>,
 }
 
-/// Retained messages, by topic.
+/// A page of retained messages, in topic order.
 #[derive(Debug)]
 pub(crate) struct RetainedPage {
     pub(crate) messages: Vec<RetainedPublish<Outgoing>>,
-    /// There may be more after this topic.
+    /// The topic after which the next page begins, if there may be more messages.
     pub(crate) next: Option<String>,
-    /// The last push before the page was read; 0 if the leader does not say.
+    /// The last push before the page was read; 0 if the leader does not report it.
     pub(crate) after: PushId,
 }
 
@@ -202,7 +200,7 @@ pub(crate) struct PushPart {
     pub(crate) muted: Option<Arc<TerminalSet>>,
     /// See [`cluster_proto::link::Deliver::OtherAudience`].
     pub(crate) other_audience: Option<Arc<TerminalSet>>,
-    /// `None`: [`ToShard::Payload`] follows.
+    /// If `None`, the message follows in [`ToShard::Payload`].
     pub(crate) message: Option<Outgoing>,
     pub(crate) metadata: Option<Box<Carried>>,
 }
@@ -250,11 +248,11 @@ pub(crate) struct ShareReceipts {
     pub(crate) member: TerminalNo,
     /// See [`cluster_proto::link::Credit::receive_maximum`].
     pub(crate) receive_maximum: Option<u16>,
-    /// Each with its share.
+    /// Each push with its outcome and its share.
     pub(crate) receipts: Vec<(PushId, Outcome, TerminalNo)>,
 }
 
-/// Messages and PUBRELs of one shard's terminals, and who waits for each. Never empty.
+/// The messages and PUBRELs of one shard's terminals, with the request that waits for each. Never empty.
 #[derive(Debug, Default)]
 pub(crate) struct BundledPublishes {
     pub(crate) messages: OpenBundle<BundledPublish>,
@@ -282,10 +280,10 @@ impl BundledPublishes {
     }
 }
 
-/// PUBRELs for one command, and who waits for each. Never empty.
+/// The PUBRELs for one command, with the request that waits for each. Never empty.
 #[derive(Debug)]
 pub(crate) struct PubRels {
-    /// The terminal of the first one.
+    /// The terminal that sent the first PUBREL.
     pub(crate) terminal: TerminalId,
     pub(crate) exchanges: Vec<Inbound>,
     pub(crate) askers: Vec<Asker>,
@@ -301,18 +299,18 @@ pub(crate) struct OwedPart {
     pub(crate) metadata: Option<Box<Carried>>,
 }
 
-/// Shard to hub, in order.
+/// A message from a shard to the hub. Messages arrive in order.
 #[derive(Debug)]
 pub(crate) enum ToHub {
-    /// CONNECT was authenticated.
+    /// A CONNECT was authenticated, and its terminal needs a binding.
     Bind(Box<BindAsk>),
-    /// A connection is gone. If it was bound or waited to be, its binding ends.
+    /// A connection has closed. Its binding, established or pending, ends.
     Closed(Box<ClosedPart>),
-    /// For the record of a terminal's last connection.
+    /// An update for the record of a terminal's last connection.
     Noted(Box<Noted>),
-    /// AUTH brought a fresh credential, issued then (seconds since the epoch).
+    /// The terminal has sent a new credential in AUTH. `issued_at` is in seconds since the Unix epoch.
     Reauthenticated { conn: ConnId, app: AppId, terminal: TerminalId, issued_at: u64 },
-    /// Replicate.
+    /// Replicate these subscriptions.
     Subscribe {
         conn: ConnId,
         request: RequestNo,
@@ -320,7 +318,7 @@ pub(crate) enum ToHub {
         terminal: TerminalId,
         subscriptions: Vec<Subscription>,
     },
-    /// Remove.
+    /// Remove these replicated subscriptions.
     Unsubscribe { conn: ConnId, request: RequestNo, app: AppId, terminal: TerminalId, filters: Vec<String> },
     /// Small messages for the log, and from level 9 PUBRELs.
     Bundle(Box<BundledPublishes>),
@@ -333,35 +331,35 @@ pub(crate) enum ToHub {
         size: usize,
         is_chained: bool,
     },
-    /// What the application on a terminal reports; answered if there is a request.
+    /// Receipts from the application on a terminal. The hub responds only if there is a `request`.
     AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
-    /// Below level 9: the PUBREL of an exchange that was named in a Publish.
+    /// Below level 9: the PUBREL of an exchange that a `Publish` named.
     PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
     /// A QoS 0 PUBLISH, for other edges.
     Transient(Untracked),
     /// A QoS 0 PUBLISH for the log.
     Relay { conn: ConnId, request: RequestNo, terminal: TerminalId, message: Untracked },
-    /// What follows for the log must not overtake the QoS 0 messages that were sent for other edges.
+    /// The terminal's next messages for the log must not overtake the QoS 0 messages that it sent to other edges.
     Fence(TerminalId),
     /// A QoS 0 PUBLISH that its app wants as an event.
     Event { conn: ConnId, terminal: TerminalId, message: Outgoing },
-    /// Below level 8: a retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
+    /// Below level 8: a retained QoS 0 PUBLISH to store, with its expiry. There is no response.
     Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
-    /// Retained messages are asked for.
+    /// Requests a page of retained messages.
     Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
     /// AUTH has changed the rights of a will.
     RenewWill { conn: ConnId, terminal: TerminalId, renewal: Box<WillRenewal> },
     /// A connection ends before all retained messages are written.
     RetainedLeft { conn: ConnId, terminal: TerminalId, left: Box<RetainedLeft> },
-    /// What became of pushes, each for a terminal.
+    /// The outcomes of pushes, each for one terminal.
     Receipts(Vec<(PushId, Outcome, TerminalNo)>),
-    /// The same for shares.
+    /// The outcomes of pushes to shares.
     ShareReceipts(ShareReceipts),
-    /// A step of an outbound QoS 2 exchange, behind the receipts before it; answered if there is a request.
+    /// A step of an outbound QoS 2 exchange, ordered after earlier receipts. The hub responds only to a `request`.
     Step { conn: ConnId, request: Option<RequestNo>, step: ExchangeStep },
-    /// Answered when the receipts before it are committed.
+    /// The hub responds when all earlier receipts are committed.
     AwaitReceipts(ConnId, RequestNo),
-    /// The terminal has room.
+    /// Requests up to `max` of the pushes that the terminal is owed, because its queue has room.
     Pull { no: TerminalNo, epoch: Epoch, after: After, max: u16 },
     /// The terminal of the next [`Self::Bind`] asks for recalls.
     WatchRecalls,
@@ -375,17 +373,17 @@ pub(crate) enum ToHub {
     CheckShown(Box<ShownList>),
     /// Store a terminal's language or time zone.
     ReportProfile(Box<ProfileReport>),
-    /// First subscriber of this shard.
+    /// A filter has gained its first subscriber of this kind on this shard.
     FilterAdded(AppId, Box<str>, FilterUse),
-    /// Last subscriber of this shard.
+    /// A filter has lost its last subscriber of this kind on this shard.
     FilterRemoved(AppId, Box<str>, FilterUse),
-    /// Answered when the leader has the filters that were added before, or when there is no leader.
+    /// The hub responds when the leader has all filters that were added earlier, or when there is no leader.
     ConfirmFilters(ConnId, RequestNo),
-    /// The answer to [`ToShard::Report`].
+    /// The response to [`ToShard::Report`].
     Report(LinkNo, Box<ShardReport>),
-    /// Tracked deliveries were dropped because the lease had run out before the shard came to them.
+    /// The shard dropped tracked deliveries, because the lease had expired before it handled them.
     LeaseMissed(LinkNo),
-    /// Every connection is closed: the answer to [`ToShard::Drain`] and [`ToShard::CloseAll`].
+    /// Every connection is closed. This is the response to [`ToShard::Drain`] and [`ToShard::CloseAll`].
     AllClosed,
 }
 
@@ -418,7 +416,7 @@ pub(crate) struct ProfileReport {
     pub(crate) change: cluster_proto::profile::ProfileChange,
 }
 
-/// CONNECT, as the hub needs it.
+/// The fields of a CONNECT that the hub needs.
 #[derive(Debug)]
 pub(crate) struct BindAsk {
     pub(crate) conn: ConnId,
@@ -429,9 +427,9 @@ pub(crate) struct BindAsk {
     pub(crate) clean_start: bool,
     pub(crate) session_expiry_s: u32,
     pub(crate) will: Option<Box<Will>>,
-    /// Of a will that is subject to rules.
+    /// The login's own ACL rules, if there is a will that is subject to rules.
     pub(crate) own_rules: Option<Box<OwnRules>>,
-    /// For its event: from where it came, and with which protocol level.
+    /// The client's address and protocol level, for the connection event.
     pub(crate) came: (SocketAddr, u8),
 }
 
@@ -444,7 +442,7 @@ pub(crate) enum Noted {
     Refused { app: AppId, terminal: TerminalId, peer: Peer, cause: CloseCause, is_proven: bool },
 }
 
-/// The end of a connection, as the hub needs it.
+/// The details of a closed connection that the hub needs.
 #[derive(Debug)]
 pub(crate) struct ClosedPart {
     pub(crate) conn: ConnId,
@@ -455,62 +453,62 @@ pub(crate) struct ClosedPart {
     pub(crate) will: WillFate,
     /// As in [`cluster_proto::link::Unbind::unacknowledged`].
     pub(crate) unacknowledged: Option<Vec<Unacknowledged>>,
-    /// Its will, or the next connection, could overtake its messages.
+    /// Whether messages are still in transit, which the connection's will or the next connection could overtake.
     pub(crate) has_messages_under_way: bool,
 }
 
-/// What only a shard knows of its bound terminals.
+/// The state of a shard's bound terminals, for `Resume`.
 #[derive(Debug, Default)]
 pub(crate) struct ShardReport {
     pub(crate) terminals: Vec<(ConnId, FeedReport)>,
-    /// Queued or written and not answered.
+    /// The pushes that are queued or unacknowledged, each with its terminals.
     pub(crate) in_flight: BTreeMap<PushId, TerminalSet>,
-    /// The same, for shares.
+    /// The queued or unacknowledged pushes that members hold for shares.
     pub(crate) shared: Vec<HeldForShare>,
 }
 
-/// How far pushes had come to a terminal when the link was lost.
+/// A terminal's position in its pushes when the link was lost.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FeedReport {
-    /// The last that was queued.
+    /// The last ordinary push that was queued.
     pub(crate) after: PushId,
-    /// It is sent what it lacks; otherwise it will pull.
+    /// Whether the terminal was live, so that the leader resends what it missed. Otherwise the terminal pulls.
     pub(crate) live: bool,
 }
 
-/// A login that a shard cannot decide at once.
+/// A login that a shard cannot decide without waiting, and so passes to the login worker.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) conn: ConnId,
     pub(crate) purpose: Purpose,
-    /// For the steps, if any is to be asked.
+    /// The input for the login steps; `None` if no step needs to run.
     pub(crate) attempt: Option<Attempt>,
-    /// What holds if no step knows it.
+    /// The result to use if no step recognises the client.
     pub(crate) otherwise: Result<Grant, AuthRefusal>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Connect,
-    /// AUTH.
+    /// Re-authentication with AUTH.
     Renew,
-    /// Those of its app have changed.
+    /// The ACL rules must be applied to an open connection again.
     Rules,
 }
 
 #[derive(Debug)]
 pub(crate) struct Decided {
     pub(crate) job: Job,
-    /// When it began.
+    /// The generation of the policy and the users when the login began.
     pub(crate) generation: u64,
     pub(crate) result: Result<Grant, AuthRefusal>,
     pub(crate) attribution: Attribution,
 }
 
-/// Whose connection the login steps take it for. Traces go by this.
+/// The terminal to which the login steps attribute a connection, for traces.
 #[derive(Debug)]
 pub(crate) enum Attribution {
-    /// No step knows the device, or none has answered.
+    /// No step recognises the device, or none has responded.
     Unknown,
     /// A step has admitted the device. The leader may still refuse it.
     Identified(AppId, TerminalId),

@@ -33,7 +33,7 @@ pub(crate) fn described_copy(plain: &Outgoing, wave: PushId, metadata: Option<&P
     described(plain.message().clone(), plain.stamp().cloned(), wave, metadata)
 }
 
-/// Like [`described_copy`], for a message that nobody else needs.
+/// Like [`described_copy`], but takes ownership of the message instead of cloning it.
 pub(crate) fn described(
     message: Message,
     stamp: Option<Stamp>,

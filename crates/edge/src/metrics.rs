@@ -8,13 +8,13 @@ use cluster_proto::AppId;
 use fabric_core::mqtt::CloseCause;
 use metrics::{counter, gauge};
 
-/// Connections open, from TCP accept to close.
+/// Open connections, from TCP accept to close.
 pub(crate) const CONNECTIONS: &str = "carillon_edge_connections";
-/// Terminals that are bound here now.
+/// Terminals that are bound to this edge.
 pub(crate) const BINDINGS: &str = "carillon_edge_bindings";
-/// From accepted until a terminal's PUBLISH is written.
+/// The time from accepting a push to writing its PUBLISH to a terminal.
 pub(crate) const WRITTEN_SECONDS: &str = "carillon_push_written_seconds";
-/// Terminals bound: CONNACK was sent.
+/// Connections accepted with a CONNACK.
 pub(crate) const CONNECTS: &str = "carillon_edge_connects_total";
 /// Connections closed before CONNECT, by `listener` and `reason`.
 pub(crate) const TURNED_AWAY: &str = "carillon_edge_turned_away_total";
@@ -28,9 +28,9 @@ pub(crate) const LOGINS: &str = "carillon_edge_logins_total";
 pub(crate) const BRIDGED: &str = "carillon_edge_bridge_messages_total";
 /// 1 while a bridge is subscribed on both sides, by `bridge`.
 pub(crate) const BRIDGE_CONNECTED: &str = "carillon_edge_bridge_connected";
-/// Messages with QoS 0 that did not become the events they were to be.
+/// QoS 0 messages whose events were dropped.
 pub(crate) const EVENTS_DROPPED: &str = "carillon_edge_events_dropped_total";
-/// Records of last connections that found no room, by `kind`: `connection`, `refusal`.
+/// Records of last connections that were dropped for lack of room, by `kind`: `connection`, `refusal`.
 const RECORDS_DROPPED: &str = "carillon_connection_records_dropped_total";
 /// Connections ended, by `reason`.
 pub(crate) const CLOSED: &str = "carillon_edge_closed_total";
@@ -40,14 +40,15 @@ pub(crate) const DELIVERIES: &str = "carillon_edge_deliveries_total";
 pub(crate) const PUBLISHES: &str = "carillon_edge_publishes_total";
 /// Messages for topics that their terminal may not publish to, by the `setting` of the app.
 pub(crate) const PUBLISHES_DENIED: &str = "carillon_edge_publishes_denied_total";
-/// Outcomes put in the outbox.
+/// Delivery receipts queued for the leader.
 pub(crate) const RECEIPTS: &str = "carillon_edge_receipts_total";
-/// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`, `quiet-hours`, `refused`.
+/// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`,
+/// `quiet-hours`, `refused`.
 pub(crate) const TRANSIENT_DROPPED: &str = "carillon_edge_transient_dropped_total";
-/// Retained QoS 0 messages that could not be kept: too many wait, or the leader refuses (a quota).
+/// Retained QoS 0 messages that were not stored, because too many were pending or the leader refused them (a quota).
 pub(crate) const RETAIN_REFUSED: &str = "carillon_edge_retain_refused_total";
-/// Reports of applications, by `result`: `counted`, or `ignored` (not of this form, of no push the terminal is in the
-/// audience of, or too many wait).
+/// Receipts from applications, by `result`: `counted`, or `ignored` if a receipt is malformed, names no push that has
+/// the terminal in its audience, or arrives while too many are pending.
 pub(crate) const APP_RECEIPTS: &str = "carillon_edge_app_receipts_total";
 /// HTTP requests to the inbox, by `route` and `status`.
 pub(crate) const INBOX_REQUESTS: &str = "carillon_edge_inbox_requests_total";
@@ -65,9 +66,9 @@ pub(crate) const LEVEL: &str = "carillon_level";
 pub(crate) const LINK_LOST: &str = "carillon_edge_link_lost_total";
 /// Publishes, receipt batches and session requests that wait for the leader, by `lane`.
 pub(crate) const WAITING: &str = "carillon_edge_waiting";
-/// Payloads asked of the leader.
+/// Payloads requested from the leader.
 pub(crate) const FETCHES: &str = "carillon_edge_payload_fetches_total";
-/// Bytes of payloads cached.
+/// The size of the payload cache, in bytes.
 pub(crate) const CACHE_BYTES: &str = "carillon_edge_payload_cache_bytes";
 
 /// A counter for per-message events. All shards share the underlying counter and would contend for its cache line, so
@@ -95,7 +96,7 @@ impl From<metrics::Counter> for Gathered {
     }
 }
 
-/// What is also counted by app. The recorder passes these counters to the console's history, and does not export them.
+/// Events that are also counted per app. The recorder passes them to the console's history, and does not export them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AppEvent {
     Connect,
@@ -113,7 +114,7 @@ impl AppEvent {
     }
 }
 
-/// The counters of one shard, resolved once: the hot path only adds.
+/// The counters of one shard, registered once so that the hot path only increments them.
 pub(crate) struct ShardCounters {
     pub(crate) connections: metrics::Gauge,
     pub(crate) connects: metrics::Counter,
@@ -168,7 +169,6 @@ impl ShardCounters {
         *self.by_app.entry((app, event)).or_default() += count;
     }
 
-    /// A connection ended.
     pub(crate) fn closed(&self, cause: CloseCause) {
         counter!(CLOSED, "reason" => close_reason(cause)).increment(1);
         if let (CloseCause::Refused(_) | CloseCause::Denied(_), Some(reason)) =
@@ -185,12 +185,12 @@ impl std::fmt::Debug for ShardCounters {
     }
 }
 
-/// A record of a last connection found no room.
+/// Counts a record of a last connection that was dropped for lack of room.
 pub(crate) fn record_dropped(kind: &'static str) {
     counter!(RECORDS_DROPPED, "kind" => kind).increment(1);
 }
 
-/// The label of a close: few values, whatever terminals send.
+/// Returns the `reason` label for a close. The set of values is small, whatever terminals send.
 fn close_reason(cause: CloseCause) -> &'static str {
     match cause {
         CloseCause::Disconnected => "disconnect",

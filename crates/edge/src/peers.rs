@@ -7,7 +7,7 @@ use cluster_proto::drain::Destination;
 
 use crate::listener::Kind;
 
-/// By the kind of listener. Set by the hub, read by shards.
+/// The redirect destinations for each kind of listener. The hub sets them, and shards read them.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     wheels: ArcSwap<[Wheel; Kind::COUNT]>,
@@ -17,10 +17,10 @@ pub(crate) struct Peers {
 /// Addresses around a circle, each with an arc as long as its weight.
 #[derive(Debug, Default)]
 struct Wheel {
-    /// Where each arc ends.
+    /// The end of each arc, with its address.
     arcs: Vec<(u64, String)>,
-    /// From one turn to the next. Near the golden ratio of the circle, so that no address gets many in a row; and without
-    /// a common divisor, so that a round comes to every point once.
+    /// The distance between successive picks. It is near 0.618 of the circumference (the golden ratio), so that no
+    /// address is picked many times in a row, and coprime to it, so that each cycle visits every point once.
     step: u64,
 }
 
@@ -38,8 +38,7 @@ impl Peers {
         self.wheels.store(wheels.into());
     }
 
-    /// For a terminal that came to this kind of listener. `None`: there is no other edge, or none that says where it has
-    /// such a listener.
+    /// Returns the next destination for a terminal on this kind of listener, or `None` if no other edge advertises one.
     pub(crate) fn next(&self, kind: Kind) -> Option<String> {
         let wheel = &self.wheels.load()[kind as usize];
         let turn = self.turns[kind as usize].fetch_add(1, Ordering::Relaxed);

@@ -11,9 +11,9 @@ use net::Network;
 /// The HTTP proxies in front of the WebSocket listeners. The default is that there are none.
 #[derive(Clone, Debug, Default)]
 pub struct Proxies {
-    /// The proxies whose `X-Forwarded-For` counts.
+    /// The proxies whose `X-Forwarded-For` header is trusted.
     pub trusted: Vec<Network>,
-    /// Terminals reach the listener [`Kind::Ws`] through a TLS proxy, so by a `wss://` URL.
+    /// Whether terminals reach the listener [`Kind::Ws`] through a TLS proxy, and so by a `wss://` URL.
     pub add_tls_to_ws: bool,
     /// The interval of WebSocket pings through these proxies, which close idle connections. Zero disables them.
     pub ping_every: Duration,
@@ -36,8 +36,8 @@ impl Proxies {
         usize::try_from(self.ping_every.as_secs()).ok().filter(|seconds| has_any && *seconds > 0)
     }
 
-    /// Returns the client of a request from the trusted `proxy`: the rightmost address in `X-Forwarded-For` that is no
-    /// trusted proxy. Whatever a client has put in the header is to the left of that address.
+    /// Returns the client of a request from the trusted `proxy`: the rightmost address in `X-Forwarded-For` that is not
+    /// a trusted proxy. Whatever a client has put in the header is to the left of that address.
     ///
     /// The port is 0, for which no address is exempt from limits: see [`net::is_local_peer`]. A request without the
     /// header is the proxy's own.
@@ -45,7 +45,7 @@ impl Proxies {
         let entries: Vec<&[u8]> = forwarded_for(request).collect();
         let mut client = proxy;
         for entry in entries.into_iter().rev() {
-            // An entry that is no address counts against the proxy that has passed it on.
+            // An entry that is not an address counts against the proxy that forwarded it.
             let Some(ip) = address(entry) else { return SocketAddr::new(client.ip(), 0) };
             client = SocketAddr::new(ip, 0);
             if !self.is_trusted(ip) {
@@ -70,7 +70,7 @@ fn forwarded_for(request: &[u8]) -> impl Iterator<Item = &[u8]> {
         .flat_map(|(_, value)| value.split(|byte| *byte == b','))
 }
 
-/// Some proxies add a port, or put an IPv6 address in brackets.
+/// Parses an entry of `X-Forwarded-For`. Some proxies add a port, or put an IPv6 address in brackets.
 fn address(entry: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(entry.trim_ascii()).ok()?;
     let with_port = || text.parse().ok().map(|address: SocketAddr| address.ip());

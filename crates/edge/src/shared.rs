@@ -27,7 +27,7 @@ pub(crate) struct EdgeShared {
     pub(crate) node: NodeId,
     pub(crate) anonymous: bool,
     pub(crate) keyring: Arc<Keyring>,
-    /// The hub and the shards keep a copy, so that no packet pays for reading this.
+    /// The hub and the shards cache a copy, so that they need not load this for each packet.
     limits: ArcSwap<Limits>,
     pub(crate) connections_max: usize,
     pub(crate) tls: Option<Arc<TlsSlot>>,
@@ -40,23 +40,23 @@ pub(crate) struct EdgeShared {
     /// The link that brings the keys, apps and logins. Other state of a link is reached through `Linked`.
     pub(crate) link: Arc<SharedLink>,
     draining: AtomicBool,
-    /// CONNECT is answered with where else to go.
+    /// Whether the edge refuses each CONNECT with a redirect to another edge.
     refusing: AtomicBool,
-    /// MQTT user names choose an app.
+    /// App ids by name. The MQTT user name selects the app.
     apps: ArcSwap<HashMap<String, AppId>>,
-    /// By shard, each written by its shard alone.
+    /// Indexed by shard. Each shard writes only its own entry.
     interests: Vec<Arc<Interest>>,
-    /// By shard, each written by its shard alone.
+    /// Indexed by shard. Each shard writes only its own entry.
     stats: Vec<ShardStats>,
     pub(crate) peers: Peers,
     pub(crate) proxies: Proxies,
-    /// What the leader last sent for ACME.
+    /// The ACME certificate and challenges that the leader last sent.
     pub(crate) public_tls: tokio::sync::watch::Sender<cluster_proto::acme::PublicTls>,
     connections: AtomicUsize,
     bound: AtomicUsize,
     /// Whether so many publishes wait for their commits that further ones should be collected into larger bundles.
     pub(crate) has_many_publishes: AtomicBool,
-    /// Whether so many wait that publishers must be slowed down, before any is refused.
+    /// Whether so many publishes wait for their commits that publishers must be slowed down, before any is refused.
     pub(crate) is_lane_full: AtomicBool,
 }
 
@@ -150,7 +150,7 @@ impl EdgeShared {
         self.tls.as_ref()?.terminals()
     }
 
-    /// Returns whether the rules for client certificates have changed since a handshake. `rules_no` is `None` without TLS.
+    /// Returns whether the client certificate rules have changed since a handshake. `rules_no` is `None` without TLS.
     pub(crate) fn is_handshake_outdated(&self, rules_no: Option<u32>) -> bool {
         rules_no.is_some() && rules_no != self.terminal_tls().map(|tls| tls.rules_no())
     }
@@ -183,35 +183,34 @@ impl EdgeShared {
         self.interests.len()
     }
 
-    /// What a shard has subscribers for.
+    /// Returns a shard's Bloom filter of subscribed topics.
     pub(crate) fn interest(&self, shard: u16) -> &Arc<Interest> {
         &self.interests[usize::from(shard)]
     }
 
-    /// What a shard has counted; told by itself.
+    /// Stores a shard's counters. Only that shard may call this.
     pub(crate) fn set_stats(&self, shard: u16, stats: &Stats) {
         self.stats[usize::from(shard)].store(stats);
     }
 
-    /// What all shards have counted.
     pub(crate) fn stats(&self) -> Stats {
         let mut sum = Stats::default();
         self.stats.iter().for_each(|shard| sum += shard.load());
         sum
     }
 
-    /// Terminals with CONNACK on each shard.
+    /// Returns the number of terminals that have received CONNACK, for each shard.
     pub(crate) fn connected_by_shard(&self) -> Vec<u64> {
         self.stats.iter().map(|shard| shard.load().connected).collect()
     }
 
-    /// All with the same weight.
+    /// Sets the redirect destinations, all with the same weight.
     pub(crate) fn set_peers(&self, peers: Vec<(Kind, String)>) {
         self.peers
             .set(peers.into_iter().map(|(kind, address)| Destination { kind, address, weight: 1 }).collect());
     }
 
-    /// Takes a place for a connection; `false`: all are taken.
+    /// Counts a new connection. Returns `false`, without counting it, if the edge is full.
     pub(crate) fn enter(&self) -> bool {
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
         let room = before < self.connections_max;
@@ -221,7 +220,7 @@ impl EdgeShared {
         room
     }
 
-    /// Whether a connection could take a place now. Each that is on its way through its handshakes has a file, too.
+    /// Returns whether a new connection may be accepted. Handshakes count too, because each holds a file descriptor.
     pub(crate) fn has_room(&self) -> bool {
         self.connections() + self.limiter.handshakes() < self.connections_max && !self.is_draining()
     }

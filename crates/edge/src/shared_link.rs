@@ -25,15 +25,15 @@ pub(crate) struct SharedLink {
     has_level_9: AtomicBool,
     /// The largest packet that the level allows.
     packet_len_max: AtomicU32,
-    /// The most subscriptions of a session that the level allows.
+    /// The maximum number of subscriptions per session that the level allows.
     subscriptions_kept: AtomicUsize,
-    /// The subscriptions that a session may have, for the apps that set a quota.
+    /// The maximum number of subscriptions per session, for the apps that set a quota.
     subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
     /// The apps that drop a denied PUBLISH and keep its connection.
     dropping_apps: ArcSwap<HashSet<AppId>>,
     /// The events that apps want.
     choices: ArcSwap<Choices>,
-    /// Whether any of those has filters, which is cheaper to ask.
+    /// Whether any entry of `choices` has topic filters. Reading this is cheaper than loading `choices`.
     has_filters: AtomicBool,
 }
 
@@ -109,7 +109,7 @@ impl SharedLink {
         self.dropping_apps.load().contains(&app)
     }
 
-    /// Returns whether they have changed.
+    /// Returns whether the set has changed.
     pub(crate) fn set_dropping_apps(&self, apps: Vec<AppId>) -> bool {
         let apps = Arc::new(HashSet::from_iter(apps));
         self.dropping_apps.swap(apps.clone()) != apps
@@ -121,7 +121,7 @@ impl SharedLink {
         self.has_filters.store(has_filters, Ordering::Relaxed);
     }
 
-    /// Whether its app wants this message as an event.
+    /// Returns whether the message's app wants it as an event.
     #[inline]
     pub(crate) fn is_event(&self, message: &Message) -> bool {
         self.has_filters.load(Ordering::Relaxed)

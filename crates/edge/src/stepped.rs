@@ -1,5 +1,5 @@
-//! An edge without threads, sockets or clocks. The caller runs the hub and each shard one step at a time, which lets the
-//! simulation choose, and later repeat, any interleaving of them.
+//! An edge without threads, sockets or clocks. The caller runs the hub and each shard one step at a time, which lets
+//! the simulation choose, and later repeat, any interleaving of them.
 //!
 //! The state machines are those of a real edge. There is no login worker and no bridge: a login that needs the worker
 //! is refused as busy.
@@ -51,16 +51,16 @@ pub struct Options {
     pub seed: u64,
 }
 
-/// What starts a turn of the hub.
+/// The event that starts a turn of the hub.
 #[derive(Clone, Copy, Debug)]
 pub enum Cause {
     /// A timeout has passed, or something has arrived.
     Wake,
     /// [`Action::Dial`] has opened a link at this level, or has failed.
     Dialled(Option<Level>),
-    /// The edge is to redirect its terminals within so many milliseconds.
+    /// The edge must redirect its terminals within this many milliseconds.
     Leave(u64),
-    /// The edge is to close all connections and exit.
+    /// The edge must close all connections and exit.
     Drain,
 }
 
@@ -71,7 +71,7 @@ pub enum Task {
     Receive,
     /// Reads and writes the connections that are ready.
     Serve,
-    /// Sends the hub what the shard has gathered.
+    /// Sends the shard's buffered messages to the hub.
     Send,
     /// Handles timeouts. It must run once a second.
     Tick,
@@ -87,7 +87,7 @@ pub struct SteppedEdge<T> {
     inbox_max: usize,
 }
 
-/// What waits for the hub.
+/// The hub's input queues.
 #[derive(Debug, Default)]
 struct Arrived {
     shards: VecDeque<Vec<ToHub>>,

@@ -16,7 +16,7 @@ use net::spans::{self, Span};
 
 use crate::metrics::WRITTEN_SECONDS;
 
-/// Of one dispatch on one edge, however many terminals and turns it takes.
+/// The maximum number of spans for one dispatch on one edge, however many terminals and turns it takes.
 const SPANS_MAX: u8 = 16;
 
 /// When a push was accepted, and whether it is traced.
@@ -34,7 +34,7 @@ struct Traced {
 }
 
 impl Stamp {
-    /// Of a push that arrives now.
+    /// Creates the stamp of a push that has just arrived.
     pub(crate) fn new(accepted_ms: EdgeMs, dispatch: Option<TraceContext>) -> Self {
         let traced = dispatch.filter(|_| spans::are_on()).map(|dispatch| {
             Arc::new(Traced { dispatch, arrived: SystemTime::now(), spans_left: AtomicU8::new(SPANS_MAX) })
@@ -43,7 +43,7 @@ impl Stamp {
     }
 }
 
-/// What a shard has written in this turn.
+/// The PUBLISH packets that a shard has written in this turn.
 pub(crate) struct Written {
     histogram: metrics::Histogram,
     /// Packets, counted by the time at which their pushes were accepted, in ascending order.
@@ -56,7 +56,7 @@ impl Written {
         Self { histogram: metrics::histogram!(WRITTEN_SECONDS), runs: Vec::new(), traced: Vec::new() }
     }
 
-    /// One PUBLISH.
+    /// Counts one PUBLISH.
     #[inline]
     pub(crate) fn add(&mut self, stamp: &Stamp) {
         match self.runs.binary_search_by_key(&stamp.accepted_ms, |(accepted_ms, _)| *accepted_ms) {

@@ -1,4 +1,4 @@
-//! The inbox: HTTP routes on the WebSocket listeners, for woken code that must not take over its terminal's connection.
+//! The inbox: HTTP routes on the WebSocket listeners, which a woken app uses without taking over its MQTT connection.
 //!
 //! Requests run on the handshake threads and count as handshakes, so no shard sees them. The edge checks their syntax
 //! and the signature of a credential; the leader checks the rest.
@@ -41,7 +41,7 @@ const BODY_LEN_MAX: usize = 16 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than the leader's own timeout.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
-/// From the end of a request's head to the end of its response.
+/// The time allowed from the end of a request's head to the end of its response.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A longer response holds one large push, and may wait in memory for a slow reader.
 const LARGE_RESPONSE_LEN: usize = 128 * 1024;
@@ -127,7 +127,7 @@ impl InboxServer {
         peer: &Peer,
     ) -> Result<Option<String>, Failure> {
         let (head, body) = request.into_parts();
-        // First, because closing a connection with unread input may discard the response.
+        // The body is read first, because closing a connection with unread input may discard the response.
         let body = read_body(body).await?;
         let Some(mut call) = route.parse(head.uri.query().unwrap_or_default(), &body)? else {
             return Ok(None);
@@ -155,7 +155,7 @@ impl InboxServer {
         if !shared.link.has_lease(clock::now_ms()) || shared.keyring.is_empty() {
             return Err(InboxRefusal::Unavailable);
         }
-        // After the lease, because that implies the leader's settings. A retry makes a new handshake.
+        // Checked after the lease, which implies that the leader's settings apply. A retry makes a new handshake.
         if shared.is_handshake_outdated(peer.tls_rules_no) {
             return Err(InboxRefusal::Unavailable);
         }

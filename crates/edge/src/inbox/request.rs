@@ -20,7 +20,7 @@ pub(super) enum Route {
     RemoveAddress,
     SetProfile,
     Preflight,
-    /// With the methods that the path allows.
+    /// Holds the methods that the path allows.
     WrongMethod(&'static str),
     Unknown,
 }
@@ -122,7 +122,7 @@ impl Route {
     }
 }
 
-/// Leaves out of a call what a cluster below level 9 cannot store, unless the call would then have no use.
+/// Removes from a call what a cluster below level 9 cannot store. Fails if the call would then be useless.
 pub(super) fn to_level_8(call: InboxCall) -> Result<InboxCall, Failure> {
     Ok(match call {
         InboxCall::ReportClicks(mut report, clicks) => {

@@ -2,7 +2,7 @@
 //!
 //! A preflight has no `Authorization`, so its app is unknown, and it succeeds for every origin. That grants nothing: no
 //! cookie authorises a request, and the leader refuses an unlisted origin before the request has any effect. Other
-//! failures hold no data, and every origin may read them, so that a page can tell a void secret from an outage.
+//! failures hold no data, and every origin may read them, so that a page can tell an invalid secret from an outage.
 
 use std::sync::Arc;
 
@@ -19,16 +19,16 @@ use wake::Envelope;
 
 /// The `Retry-After` during an election or an overload.
 const RETRY_SOON_S: u64 = 1;
-/// The `Retry-After` until an operator acts.
+/// The `Retry-After` for conditions that last until an operator acts.
 const RETRY_LATER_S: u64 = 60;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     Invalid(String),
     NotFound,
-    /// With the allowed methods.
+    /// Holds the allowed methods.
     WrongMethod(&'static str),
-    /// With the longest body.
+    /// Holds the maximum body size.
     TooLarge(usize),
     Incomplete,
     Refused(InboxRefusal),

@@ -1,7 +1,7 @@
 //! Limits how many of the edge's requests to the leader one source address may hold.
 //!
-//! Only the leader can tell a forged secret, so forgeries would otherwise crowd out other callers. An address with many
-//! refusals keeps a small share, because genuine terminals may be behind the same NAT.
+//! Only the leader can detect a forged secret, so forgeries would otherwise crowd out other callers. An address with
+//! many refusals keeps a small share, because genuine terminals may be behind the same NAT.
 
 use std::{collections::HashMap, net::IpAddr};
 
