@@ -9,7 +9,7 @@ use cluster_proto::{
 
 use crate::messages::{ConnId, FeedReport};
 
-/// One binding the leader gave to this edge.
+/// A binding that the leader has granted to this edge.
 #[derive(Clone, Debug)]
 pub(crate) struct Binding {
     pub(crate) conn: ConnId,
@@ -29,20 +29,20 @@ impl Binding {
     }
 }
 
-/// All bindings. A number is in the set of exactly the shard its terminal is on, so that splitting a Deliver is a
-/// few bitmap intersections.
+/// The bindings of this edge. Each terminal number is in the set of exactly one shard, so splitting the targets of a
+/// delivery takes one bitmap intersection per shard.
 #[derive(Debug)]
 pub(crate) struct Bindings {
     by_terminal: HashMap<(AppId, TerminalId), Binding>,
-    /// The shard and slot of the connection that got the number last. A closing connection may still have a temporary
-    /// number that another client has been given.
+    /// The shard and slot of the connection that most recently got each number. A closing connection may still have a
+    /// temporary number that has been reassigned to another client.
     by_no: foldhash::HashMap<TerminalNo, (u16, u32)>,
-    /// How many of each app, for its limit.
+    /// The number of bindings of each app, for its connection limit.
     by_app: foldhash::HashMap<AppId, usize>,
     shard_sets: Vec<TerminalSet>,
 }
 
-/// Up to this many targets are looked up one by one; more are intersected.
+/// `split` looks up at most this many targets individually, and intersects bitmaps for more.
 const LOOK_UP_MAX: u64 = 16;
 
 impl Bindings {
@@ -59,7 +59,7 @@ impl Bindings {
         self.by_terminal.len()
     }
 
-    /// How many terminals of an app are bound here.
+    /// Returns the number of an app's terminals that are bound to this edge.
     pub(crate) fn len_of(&self, app: AppId) -> usize {
         self.by_app.get(&app).copied().unwrap_or(0)
     }
@@ -68,7 +68,6 @@ impl Bindings {
         self.by_terminal.get(&(app, terminal.clone()))
     }
 
-    /// The shard of a terminal that is here.
     pub(crate) fn shard_of(&self, no: TerminalNo) -> Option<u16> {
         self.by_no.get(&no).map(|(shard, _)| *shard)
     }
@@ -77,7 +76,7 @@ impl Bindings {
         self.by_terminal.iter()
     }
 
-    /// Binds a terminal to `conn`; answers the binding of an older connection here.
+    /// Binds a terminal to `conn`, and returns the binding that this replaces, if any.
     pub(crate) fn bind(
         &mut self,
         app: AppId,
@@ -99,7 +98,7 @@ impl Bindings {
         old
     }
 
-    /// A terminal was given a number, or its session changed.
+    /// Updates the terminal number and session of the binding, if it still belongs to `conn`.
     pub(crate) fn change(
         &mut self,
         app: AppId,
@@ -120,7 +119,7 @@ impl Bindings {
         }
     }
 
-    /// A fresh credential took the place of the one it was bound with.
+    /// Records the issue time of the connection's new credential.
     pub(crate) fn reauthenticate(&mut self, app: AppId, terminal: &TerminalId, conn: ConnId, issued_at: u64) {
         let binding = self.by_terminal.get_mut(&(app, terminal.clone()));
         if let Some(binding) = binding.filter(|binding| binding.conn == conn) {
@@ -128,7 +127,7 @@ impl Bindings {
         }
     }
 
-    /// A connection is gone; its binding, if it still had it.
+    /// Removes and returns the terminal's binding, if it still belongs to `conn`.
     pub(crate) fn unbind(&mut self, app: AppId, terminal: &TerminalId, conn: ConnId) -> Option<Binding> {
         let key = (app, terminal.clone());
         self.by_terminal.get(&key).filter(|binding| binding.conn == conn)?;
@@ -149,7 +148,7 @@ impl Bindings {
         *self = Self::new(self.shard_sets.len());
     }
 
-    /// The part of `targets` on each shard.
+    /// Returns the subset of `targets` on each shard.
     pub(crate) fn split(&self, targets: &TerminalSet) -> Vec<TerminalSet> {
         if targets.len() > LOOK_UP_MAX {
             return self.shard_sets.iter().map(|set| targets & set).collect();

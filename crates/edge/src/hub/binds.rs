@@ -1,5 +1,5 @@
-//! Takes a connection from its CONNECT to its end: requests its binding, passes the response to its shard, closes it
-//! when the leader says so, and gives the binding back. [`super::ends`] explains the order of an end.
+//! Handles a connection from its CONNECT to its end: requests its binding, passes the response to its shard, closes it
+//! on the leader's order, and releases the binding. [`super::ends`] explains how its end is ordered.
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
@@ -36,26 +36,26 @@ use crate::{
 /// The connections whose binding is about to begin or to end.
 #[derive(Debug, Default)]
 pub(super) struct Binds {
-    /// By request.
+    /// The pending Binds by request number.
     pending: foldhash::HashMap<u64, PendingBind>,
     requests: foldhash::HashMap<ConnId, u64>,
     /// The number of pending Binds of each terminal.
     counts: HashMap<(AppId, TerminalId), u32>,
     /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
     last_no: u64,
-    /// The Binds up to this number may have been sent on an earlier link, with which their Bound was lost.
+    /// The highest `bind_no` that may have been sent on an earlier link, so that its Bound may have been lost.
     repeated_upto: u64,
     /// The sequence number that covers the receipts of all connections that have ended.
     ended_receipts: u64,
-    /// The connections that are closing on the leader's order, which expects Unbound.
+    /// The connections that are closing on the leader's order. The leader expects Unbound for each.
     unbinding: foldhash::HashMap<ConnId, Epoch>,
-    /// The epoch of the last Bound. They arrive in the order of their epochs.
+    /// The epoch of the last Bound. Bounds arrive in the order of their epochs.
     last_epoch: Epoch,
     /// The takeovers that have overtaken the Bound of their binding, and wait for it.
     early_takeovers: BTreeMap<Epoch, (AppId, TerminalId)>,
 }
 
-/// A Bind that waits for the leader.
+/// A Bind that waits for the leader's response.
 #[derive(Debug)]
 pub(super) struct PendingBind {
     conn: ConnId,
@@ -64,9 +64,9 @@ pub(super) struct PendingBind {
     terminal: TerminalId,
     credential_issued_at: u64,
     came: (SocketAddr, u8),
-    /// The connection has ended, so the binding must be given back.
+    /// Whether the connection has ended, so that the binding must be released.
     is_over: bool,
-    /// The leader has already ended the bindings up to this epoch: its order overtook its Bound on another stream.
+    /// The highest epoch that the leader has already ended, by an order that overtook the Bound on another stream.
     ended_upto: Option<Epoch>,
     /// See [`BoundPart::follows`].
     follows: bool,
@@ -99,7 +99,7 @@ impl Binds {
         self.counts.contains_key(&(app, terminal.clone()))
     }
 
-    /// Has the terminal's pending Binds refused if their Bound has this epoch or an earlier one.
+    /// Marks the terminal's pending Binds to be refused if their Bound has this epoch or an earlier one.
     fn end_pending(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) {
         for bind in self.pending.values_mut().filter(|bind| bind.app == app && bind.terminal == *terminal) {
             bind.ended_upto = bind.ended_upto.max(Some(epoch));
@@ -130,7 +130,7 @@ impl Binds {
         assert_eq!(self.counts, counts, "the counts of pending Binds");
     }
 
-    /// Begins a new link. It reports the end of the connections that have ended instead of repeating their Binds.
+    /// Prepares for a new link. Drops the Binds of ended connections, because the link reports their end instead.
     pub(super) fn link_changed(&mut self) {
         self.repeated_upto = self.last_no;
         self.early_takeovers.clear();
@@ -141,7 +141,7 @@ impl Binds {
     }
 }
 
-/// What the beginning and the end of a connection read and change.
+/// The parts of the hub's state that binding and unbinding need.
 pub(super) struct Binder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -165,7 +165,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Continues with what waited for the commit of an event or a `Mark`.
+    /// Sends the end of a connection, and the next Bind, if they waited for the commit of this event or `Mark`.
     pub(super) fn event_committed(&mut self, seq: u64) {
         let Some((parting, next)) = self.events.committed(seq) else { return };
         self.part(Some(parting));
@@ -228,8 +228,8 @@ impl Binder<'_> {
         self.binds.insert(request, pending);
     }
 
-    /// Returns a sequence number that covers the terminal's receipts on this edge. If every Bind waited for all receipts,
-    /// thousands of returning terminals would split each other's into small log entries.
+    /// Returns a sequence number that covers the terminal's receipts on this edge. If every Bind waited for all
+    /// receipts, thousands of reconnecting terminals would fragment the receipts into small log entries.
     fn awaited_receipts(&self, app: AppId, terminal: &TerminalId) -> u64 {
         match self.bindings.get(app, terminal) {
             Some(_) => self.link.machine.receipts_seq(),
@@ -237,7 +237,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Returns whether the app may have one more terminal on this edge. A terminal that is here keeps its place.
+    /// Returns whether the app's connection limit admits this terminal. One that is already bound here is admitted.
     fn has_place(&mut self, app: AppId, terminal: &TerminalId) -> bool {
         let max = self.cx.limits.connections_per_app;
         let full = max > 0 && self.bindings.len_of(app) >= max && self.bindings.get(app, terminal).is_none();
@@ -300,7 +300,7 @@ impl Binder<'_> {
         self.cx.respond(conn, ToShard::Bound(conn, Ok(Box::new(part))));
     }
 
-    /// Returns a delivery that an earlier connection began.
+    /// Returns the queue entry that resumes a delivery begun by an earlier connection.
     fn resumed(
         &mut self,
         shard: u16,
@@ -354,7 +354,7 @@ impl Binder<'_> {
         self.cx.respond(conn, ToShard::Registered(conn, no));
     }
 
-    /// Handles the order that travels among the deliveries, which may have overtaken the Bound of its binding.
+    /// Handles an order to close a connection that arrives on the delivery stream, and so may overtake its Bound.
     pub(super) fn shut_out(
         &mut self,
         (app, terminal): (AppId, &TerminalId),
@@ -426,7 +426,7 @@ impl Binder<'_> {
             self.ends.note_overtaken(binding.report(app, terminal.clone(), FeedReport::default()));
         }
         let asked = self.binds.unbinding.remove(&conn);
-        // Only the Unbind says that the will is discarded, so the next connection must wait for it.
+        // Only the Unbind reports that the will is discarded, so the next connection must wait for it.
         let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
         let parting = Parting {
@@ -449,8 +449,8 @@ impl Binder<'_> {
     }
 }
 
-/// Returns the QoS 1 deliveries that an unused binding has resumed, if one is of a retained message. Without that report,
-/// the message counts as possibly acknowledged, and is not resent once it is replaced.
+/// Returns the QoS 1 deliveries that an unused binding has resumed, if any is of a retained message. Without that
+/// report, the message counts as possibly acknowledged, and is not resent once it is replaced.
 fn still_unacknowledged(outbound: &[Outbound]) -> Option<Vec<Unacknowledged>> {
     let sent = outbound.iter().filter(|it| it.stage == OutboundStage::Sent);
     let report = |it: &Outbound| Unacknowledged { packet_id: it.packet_id, push: it.push, target: it.target };

@@ -14,7 +14,7 @@ struct Last {
     serial: u64,
     seq: u64,
     index: u8,
-    /// This or an earlier message was refused. The shard forwards messages until the refusal has reached it.
+    /// Whether this or an earlier message was refused. The shard keeps forwarding messages until it learns of that.
     is_refused: bool,
 }
 
@@ -37,7 +37,7 @@ impl Chains {
         Some(Predecessor { distance: u32::try_from(seq - last.seq).unwrap_or(u32::MAX), index: last.index })
     }
 
-    /// Like [`Self::add`], for the `chained` messages of a bundle. The list ends with the last one that has a predecessor.
+    /// Like [`Self::add`], for the `chained` messages of a bundle. The result omits trailing `None`s.
     pub(super) fn add_bundle<T>(
         &mut self,
         unanswered: &mut Unanswered<T>,

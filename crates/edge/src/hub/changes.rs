@@ -25,7 +25,7 @@ pub(super) struct PendingChange {
     pub(super) terminal: TerminalId,
 }
 
-/// What a subscription change reads and changes.
+/// The parts of the hub's state that a subscription change needs.
 pub(super) struct Changer<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -39,7 +39,7 @@ impl Changer<'_> {
         let Some((epoch, bind_no)) = self.binding_of(&change) else { return };
         let (app, terminal) = (change.app, change.terminal.clone());
         let subscribe = Subscribe { seq: 0, app, terminal, epoch, bind_no, subscriptions };
-        // The leader must relay to these filters from the commit on.
+        // Send the filters first, because the leader must relay matching messages as soon as the change commits.
         self.filters.send_changes(self.link);
         self.request(change, SessionRequestBody::Subscribe(subscribe));
     }
@@ -74,7 +74,7 @@ impl Changer<'_> {
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
             SessionAnswer::Reply(_) => Err(RefuseReason::Unavailable),
-            // The change is committed, but the response with the number and session was lost. An empty change returns them.
+            // The change is committed, but its response was lost. An empty SUBSCRIBE returns the number and session.
             SessionAnswer::Covered => return self.subscribe(change, Vec::new()),
         };
         self.respond(&change, result);

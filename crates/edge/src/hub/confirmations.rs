@@ -10,11 +10,11 @@ use crate::messages::{ConnId, ToShard};
 
 type Waiters = Vec<(ConnId, RequestNo)>;
 
-/// Each session adds at most its unanswered SUBSCRIBE packets. They stay until the response comes or the link is lost.
+/// The sessions that wait until the leader responds or the link is lost. Bounded by their unanswered SUBSCRIBE packets.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     unsent: Waiters,
-    /// By the number of the request to the leader.
+    /// The waiting sessions, by the number of the request to the leader.
     sent: BTreeMap<u64, Waiters>,
 }
 
@@ -27,7 +27,7 @@ impl Confirmations {
         self.unsent.push((conn, request));
     }
 
-    /// Sends one request for all sessions of this turn. Must follow the changes of the filters.
+    /// Sends one request for all sessions of this turn. Must be called after the filter changes are sent.
     pub(super) fn send(&mut self, cx: &mut Context, link: &mut Link) {
         if self.unsent.is_empty() {
             return;
@@ -44,7 +44,7 @@ impl Confirmations {
         respond(cx, self.sent.remove(&request).unwrap_or_default());
     }
 
-    /// Subscriptions within an edge work without a leader, and the next link begins with all filters.
+    /// Confirms all sent requests: subscriptions within an edge need no leader, and the next Resume has all filters.
     pub(super) fn link_lost(&mut self, cx: &mut Context) {
         std::mem::take(&mut self.sent).into_values().for_each(|waiters| respond(cx, waiters));
     }

@@ -31,7 +31,6 @@ pub(super) struct Context {
 }
 
 impl Context {
-    /// Queues a message for the shard of a connection.
     pub(super) fn respond(&mut self, conn: ConnId, message: ToShard) {
         self.ports.push(conn.shard, message);
     }

@@ -5,7 +5,7 @@ use cluster_proto::{Level, link::Credit};
 use super::{context::Context, link::Link};
 use crate::messages::ShareReceipts;
 
-/// A frame is sent once it has this many pushes.
+/// The number of pushes at which the credits are sent without waiting for the end of the turn.
 const PUSHES_MAX: usize = 4 * 1024;
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl Credits {
     ) {
         receipts.iter().for_each(|&(push, outcome, share)| link.machine.share_receipt(push, outcome, share));
         if cx.limits.fixed_share_window || !link.speaks(Level::V0_4) {
-            // The leader gives the member more only after the commit.
+            // Without credits, the leader assigns the member more pushes only after its receipts are committed.
             return link.machine.hurry_receipts();
         }
         let is_only_limit = receipts.is_empty();

@@ -1,7 +1,7 @@
-//! Slows the publishers to a full backlog, by holding back the responses to their messages.
+//! Slows down terminals that publish to a full backlog, by holding back the responses to their messages.
 //!
-//! A session stops reading once its Receive Maximum of messages has no response, and still answers PINGREQ. That limit
-//! also bounds what is held here. The messages are committed or refused already, so ending a delay early is always safe.
+//! A session stops reading once it has Receive Maximum unanswered messages, but still answers PINGREQ. That limit also
+//! bounds the held responses. The messages are already committed or refused, so ending a delay early is always safe.
 
 use std::collections::BTreeMap;
 
@@ -60,14 +60,14 @@ impl Delays {
         self.ends.first_key_value().map_or(EdgeMs::NEVER, |((at_ms, _), _)| *at_ms)
     }
 
-    /// Ends the delays that last until this time at most.
+    /// Ends the delays that are due at or before `upto_ms`.
     pub(super) fn end_upto(&mut self, ports: &mut Ports, upto_ms: EdgeMs) {
         while let Some((_, &conn)) = self.ends.first_key_value().filter(|((at_ms, _), _)| *at_ms <= upto_ms) {
             self.end(ports, conn);
         }
     }
 
-    /// Must precede the order to close a connection, whose terminal would otherwise repeat the stored messages.
+    /// Releases a connection's responses. Call this before closing it, or the terminal would resend stored messages.
     pub(super) fn end(&mut self, ports: &mut Ports, conn: ConnId) {
         let Some(DelayedResults { end, answers }) = self.held.remove(&conn) else { return };
         self.ends.remove(&end);

@@ -22,7 +22,7 @@ use crate::{
 /// See [`cluster_proto::link::Deliver::Metadata`].
 type Metadata = [(PushId, PushMetadata)];
 
-/// What a delivery reads and changes.
+/// The parts of the hub's state that a delivery needs.
 pub(super) struct Deliverer<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -46,7 +46,7 @@ impl Deliverer<'_> {
         let muted = self.mutes.take(head.id());
         let other_audience = self.mutes.take_other_audience(head.id());
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
-        // A large message follows its push as if it were fetched, so that a session keeps it only in its turn.
+        // A large message follows its push as if it were fetched, so that a session holds it only when it is next.
         let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
         for (shard, targets) in (0u16..).zip(self.bindings.split(&targets)) {
             let may_match = || self.cx.shared.interest(shard).may_match(places.as_ref());

@@ -5,10 +5,10 @@ use fabric_core::link::EdgeLink;
 
 /// An edge that shuts down waits this long after its leader's last response, which is enough for an election.
 const NEXT_LEADER_WAIT_MS: u64 = 5_000;
-/// The longest wait for the leader to read that the edge exits. A leader that has not read it waits for the lease to end.
+/// The longest wait for the leader to read the exit announcement. If it misses that, it waits for the lease to end.
 const ANNOUNCEMENT_WAIT_MS: u64 = 500;
 
-/// The shards are closing all connections of the link.
+/// The state of a link while the shards close all its connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
     /// The number of shards that have not finished.
@@ -24,8 +24,8 @@ impl Ending {
         Self { awaited: shards, is_stopping, announced_ms: None }
     }
 
-    /// Called in every turn. Tells the leader that the edge exits, but only once everything is committed: from then on the
-    /// leader takes a closed link for the edge's end, and publishes the wills that it still holds.
+    /// Called in every turn. Announces the exit to the leader, but only once everything is committed: from then on the
+    /// leader treats a closed link as the edge's end, and publishes the wills that it still holds.
     pub(super) fn advance(&mut self, now_ms: EdgeMs, link: &mut EdgeLink) {
         if !self.is_last_step() {
             return;
@@ -57,7 +57,6 @@ impl Ending {
     }
 }
 
-/// Logs what an edge that exits could not commit.
 pub(super) fn warn_of_uncommitted(link: &EdgeLink) {
     if !link.is_idle() {
         let (publishes, receipt_batches, session_requests) = link.waiting();

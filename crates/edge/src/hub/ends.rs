@@ -19,14 +19,14 @@ use cluster_proto::{
 };
 use fabric_core::link::EdgeLink;
 
-/// What the edge reports to the leader about a connection that has ended.
+/// The frames that report the end of a connection to the leader.
 #[derive(Debug)]
 pub(super) struct Parting {
-    /// Sent at once, if the leader had the connection closed and waits for that.
+    /// The Unbound to send at once, if the leader ordered the close and waits for it.
     pub(super) unbound: Option<(Epoch, Option<Vec<Unacknowledged>>)>,
     /// `None` if another connection of this edge has taken the binding, or there never was one.
     pub(super) unbind: Option<Unbind>,
-    /// Set if the leader waits for Unbound, but the connection ended by itself.
+    /// The binding's epoch, if the leader waits for an Unbound that must follow the response to the Unbind.
     pub(super) asked: Option<Epoch>,
     /// See [`crate::messages::ClosedPart::has_messages_under_way`].
     pub(super) follows_messages: bool,
@@ -36,7 +36,7 @@ pub(super) struct Parting {
 #[derive(Debug, Default)]
 pub(super) struct Ends {
     requests: foldhash::HashMap<u64, Epoch>,
-    /// Whether the leader waits for Unbound.
+    /// For each binding, whether the leader waits for Unbound.
     asked: foldhash::HashMap<Epoch, bool>,
     /// The bindings whose Unbind is behind the Bind of the terminal's next connection.
     overtaken: BTreeMap<Epoch, BindingReport>,

@@ -17,7 +17,7 @@ pub(crate) enum Event {
     Shards(Vec<ToHub>),
     /// A frame on the control stream.
     Control(FromLeader),
-    /// A frame on any other stream but that of deliveries.
+    /// A frame on a stream other than the control and delivery streams.
     Frame(FromLeader),
     Deliver(Deliver),
     /// The result of [`Action::Dial`]: the level of the new link, or `None` if dialling failed.
@@ -26,9 +26,9 @@ pub(crate) enum Event {
     Inbox(Forward),
     /// The link addresses of the control nodes have changed.
     Seeds(Vec<String>),
-    /// The node serves something else for ACME, which the leader must learn.
+    /// The node's ACME report has changed, and must be sent to the leader.
     PublicTls(PublicTlsReport),
-    /// Redirect the terminals within so many milliseconds, and then request [`Action::Left`].
+    /// Redirect the terminals within this many milliseconds, and then request [`Action::Left`].
     Leave(u64),
     /// Close all connections, wait for the commit of their receipts, and then request [`Action::Exit`].
     Drain,
@@ -36,7 +36,7 @@ pub(crate) enum Event {
     Wake,
 }
 
-/// The queues from which the hub takes what has arrived since the start of a turn. No method waits.
+/// The queues from which the hub takes further input during a turn. No method blocks.
 pub(crate) trait Queues {
     /// Returns the next batch from any shard.
     fn shards(&mut self) -> Option<Vec<ToHub>>;
@@ -66,7 +66,7 @@ pub enum ToLeader {
     Transient(Transient),
 }
 
-/// What the hub's driver must do, in order.
+/// An action that the hub's driver must perform. Actions are performed in order.
 #[derive(Debug)]
 #[allow(
     clippy::large_enum_variant,
@@ -83,7 +83,7 @@ pub enum Action {
     Ready(Readiness),
     /// Publish whether an operator has drained the edge.
     Drained(bool),
-    /// Run those of the bridges that are assigned to this edge, and stop the others.
+    /// Run the bridges that are assigned to this edge, and stop the others.
     RunBridges(Vec<(Placed, BridgeSetup)>),
     /// Stop all bridges, but keep their sessions.
     StopBridges,

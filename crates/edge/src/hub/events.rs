@@ -2,8 +2,8 @@
 //! messages of terminals, and none is dropped.
 //!
 //! The leader learns that such a connection has ended only when its disconnect event is committed. So the terminal's
-//! next connection, on whichever edge, is ordered after everything that this connection sent. The end of a connection
-//! with uncommitted messages waits in the same way, for a `Mark` in the lane.
+//! next connection, on any edge, is ordered after everything that this connection sent. The end of a connection with
+//! uncommitted messages waits in the same way, for a `Mark` in the lane.
 
 use std::collections::{HashMap, hash_map::Entry};
 
@@ -29,13 +29,13 @@ pub(super) struct Events {
     begun: foldhash::HashMap<ConnId, Epoch>,
     /// The uncommitted items by sequence number. A disconnect event stores its terminal.
     waiting: foldhash::HashMap<u64, Option<(AppId, TerminalId)>>,
-    /// What follows the commit of an end, with the sequence number of that end.
+    /// The reports that wait for the commit of a disconnect event or `Mark`, with its sequence number.
     partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
     /// The Binds that wait behind an uncommitted disconnect event.
     binds: HashMap<(AppId, TerminalId), BindAsk>,
 }
 
-/// What to do about a new Bind, in this order.
+/// The steps to take for a new Bind, in the order of the fields.
 #[derive(Default)]
 pub(super) struct Admission {
     /// An older connection whose Bind waited, and must be refused.
@@ -75,7 +75,8 @@ impl Events {
         }
     }
 
-    /// Returns a disconnect that need not wait: the given one, or an earlier one that it replaces.
+    /// Sends a disconnect event or `Mark` if one is needed, and holds `parting` until its commit. Returns a `Parting`
+    /// to send now: this one if it need not wait, or an earlier one that it replaces.
     pub(super) fn disconnected(
         &mut self,
         (link, ends): (&mut Link, &mut Ends),
@@ -100,8 +101,8 @@ impl Events {
         self.partings.insert((app, terminal.clone()), (seq, parting)).map(|(_, earlier)| earlier)
     }
 
-    /// The lane keeps the events of a terminal that returns to this edge in order. But its Bind must not overtake its
-    /// Unbind, or a discarded will would be published.
+    /// Decides whether a Bind must wait. The lane orders the events of a terminal that reconnects to this edge, but its
+    /// Bind must not overtake its Unbind, or a discarded will would be published.
     pub(super) fn admit(&mut self, ask: BindAsk) -> Admission {
         if self.partings.is_empty() {
             return Admission { ask: Some(ask), ..Admission::default() };
@@ -129,7 +130,7 @@ impl Events {
         }
     }
 
-    /// Returns what waited for the commit of this item of the lane: an end, and the Bind behind it.
+    /// Returns the `Parting` that waited for the commit of this item, and any Bind that waited behind it.
     pub(super) fn committed(&mut self, seq: u64) -> Option<(Parting, Option<BindAsk>)> {
         let whose = self.waiting.remove(&seq)??;
         self.partings.get(&whose).filter(|(awaited, _)| *awaited == seq)?;

@@ -11,14 +11,13 @@ use fabric_core::{link::PerUse, sys};
 
 use super::link::Link;
 
-/// Shards by filter, and what the leader has not been told yet. Bounded by the subscriptions of the edge's
-/// terminals.
+/// The number of shards that use each filter, and the unreported changes. Bounded by the edge's subscriptions.
 #[derive(Debug, Default)]
 pub(crate) struct FilterCounts {
     shards: HashMap<(AppId, Box<str>), PerUse<u16>>,
-    /// `true`: added since the last delta. A filter that came and went in between is not mentioned.
+    /// The changes since the last delta: `true` if added, `false` if removed. Opposite changes cancel out.
     changed: BTreeMap<(AppId, Box<str>, FilterUse), bool>,
-    /// Filters for `$SYS` topics, by app: for most there are none.
+    /// The number of `$SYS` filters of each app that has any.
     sys: BTreeMap<AppId, usize>,
 }
 
@@ -49,7 +48,6 @@ impl FilterCounts {
         }
     }
 
-    /// Apps with a subscriber to `$SYS` topics.
     pub(crate) fn sys_apps(&self) -> Vec<AppId> {
         self.sys.keys().copied().collect()
     }
@@ -66,7 +64,7 @@ impl FilterCounts {
         }
     }
 
-    /// What changed since the last call.
+    /// Removes and returns the changes since the last call.
     fn take_delta(&mut self) -> Option<FilterDelta> {
         if self.changed.is_empty() {
             return None;
@@ -79,7 +77,7 @@ impl FilterCounts {
         Some(delta)
     }
 
-    /// Everything, for Resume: nothing remains to be told.
+    /// Returns all filters for Resume, and clears the unreported changes.
     pub(crate) fn all(&mut self) -> FilterDelta {
         self.changed.clear();
         let added = self.shards.iter().flat_map(|((app, filter), shards)| {

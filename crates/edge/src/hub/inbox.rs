@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::link::Link;
 use crate::inbox::Forward;
 
-/// The requests on one connection to the leader, by their numbers. The caller of a dropped request gets a 503.
+/// The reply channels of the current link's requests, by request number. Dropping one gives its caller a 503.
 #[derive(Debug, Default)]
 pub(super) struct InboxRequests(HashMap<u64, oneshot::Sender<InboxReply>>);
 
@@ -26,7 +26,7 @@ impl InboxRequests {
         }
     }
 
-    /// Returns the response if it is to another kind of request.
+    /// Handles the response to an inbox request. Returns `answer` if it belongs to another kind of request.
     pub(super) fn answered(&mut self, request: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
         let Some(caller) = self.0.remove(&request) else { return Some(answer) };
         if let SessionAnswer::Reply(SessionReplyBody::Inbox(reply)) = answer {

@@ -14,12 +14,12 @@ use fabric_core::{
 use super::{context::Context, events, link::Link};
 use crate::{messages::Noted, metrics};
 
-/// Connections in one report.
+/// The maximum number of connections in one report.
 const CONNECTIONS_MAX: usize = 5_000;
-/// Refusals in one report. The leader looks up each id.
+/// The maximum number of refusals in one report. It is lower because the leader looks up each id.
 const REFUSALS_MAX: usize = 500;
 
-/// What is not reported yet, with times by the edge's clock.
+/// The records that have not been reported yet, with times on the edge's clock.
 #[derive(Debug)]
 pub(super) struct Unreported {
     connections: Gathered<TerminalNo, Connection>,
@@ -61,7 +61,7 @@ impl Unreported {
         }
     }
 
-    /// Without a live link the records wait.
+    /// Sends one report. Without a live link, the records are kept.
     pub(super) fn report(&mut self, cx: &mut Context, link: &Link) {
         let Self { connections, refusals } = self;
         connections.renew();

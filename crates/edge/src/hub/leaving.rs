@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Leaving {
     pub(super) departure: Departure,
-    /// What was reported to the current leader.
+    /// The intake that was last reported to the current leader.
     told_intake: Option<Intake>,
     is_isolated: bool,
     is_drained: bool,
@@ -54,8 +54,8 @@ impl Leaving {
         self.departure.set_drained(cx.now_ms, is_drained);
     }
 
-    /// An edge keeps its terminals during an election. But if it reaches no control node for long, it redirects them to
-    /// another edge.
+    /// Updates `is_isolated`. An edge keeps its terminals during an election, but disconnects them if it reaches no
+    /// control node for `isolation_grace`.
     pub(super) fn notice_isolation(&mut self, cx: &Context, link: &Link) {
         let silent_ms = cx.now_ms.ms_since(link.machine.last_contact_ms());
         let is_isolated = silent_ms >= cx.limits.isolation_grace.as_millis() as u64;
@@ -82,7 +82,7 @@ impl Leaving {
             }
         }
         if intake.stops && guidance == Guidance::Unled {
-            // A leader of version 0.1.0 understands only this.
+            // A leader of version 0.1.0 understands only `Draining`, not `Intake`.
             if link.machine.state() != EdgeState::Draining {
                 link.machine.drain();
             }

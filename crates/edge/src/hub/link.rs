@@ -14,7 +14,7 @@ use crate::{messages::LinkNo, shared_link::SharedLink};
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) machine: EdgeLink,
-    /// The lease, and what else the shards read.
+    /// The lease and the other link state that the shards read.
     pub(super) shared: Arc<SharedLink>,
     /// The number of the current or last connection.
     no: LinkNo,
@@ -33,7 +33,6 @@ impl Link {
         self.no
     }
 
-    /// Returns the level of the connection, or `None` if there is no connection.
     pub(super) fn level(&self) -> Option<Level> {
         self.level
     }
@@ -72,7 +71,7 @@ impl Link {
         cx.actions.push(Action::Hangup);
     }
 
-    /// Sends a frame if a connection is open. The state machine resends what the next connection needs.
+    /// Sends a frame if a connection is open. The state machine resends any that the next connection needs.
     pub(super) fn send(&self, cx: &mut Context, frame: ToLeader) {
         if self.is_open() {
             cx.actions.push(Action::Send(frame));

@@ -1,7 +1,7 @@
 //! [`Linked`] is everything that belongs to one link: its terminals, and the requests that wait for its leader.
 //!
-//! It only routes. Its parts own their state, and borrow the [`Context`] and each other: as arguments or, for a job of
-//! many steps, through a handler such as [`Binder`].
+//! It only routes messages. Its parts own their state, and borrow the [`Context`] and each other: as arguments or, for
+//! an operation with many steps, through a handler such as [`Binder`].
 
 use std::{collections::VecDeque, mem};
 
@@ -76,7 +76,7 @@ pub(super) struct Linked {
     retained: RetainedAsks,
     pub(super) logins: LoginAsks,
     pub(super) inbox: InboxRequests,
-    /// The last push before the latest response that arrived among the deliveries.
+    /// The last push that preceded the latest response on the delivery stream.
     replied_after: PushId,
 }
 
@@ -135,7 +135,7 @@ impl Linked {
     /// Asks the shards for their parts of Resume.
     pub(super) fn welcomed(&mut self, cx: &mut Context) {
         self.binds.link_changed();
-        // A cluster that has accepted a loss of data gives the lost ids to other pushes.
+        // After an accepted loss of data, a cluster reuses the lost ids for other pushes.
         self.payloads.cache.clear();
         self.resume = Some(Resume::new(cx.ports.len()));
         cx.ports.push_all(|| ToShard::Report(self.link.no()));
@@ -150,7 +150,7 @@ impl Linked {
     }
 
     pub(super) fn went_live(&mut self, cx: &mut Context) {
-        // Before anything of this link is delivered.
+        // Set the lease before the shards get any delivery of this link.
         self.link.shared.set_lease(self.link.machine.lease_until_ms());
         cx.ports.push_all(|| ToShard::LinkLive(self.link.no()));
         self.payloads.fetch_again(cx, &self.link);
@@ -209,7 +209,7 @@ impl Linked {
         self.ending.map_or(EdgeMs::NEVER, |ending| ending.exit_at_ms(&self.link.machine))
     }
 
-    /// Sends what has accumulated during a turn.
+    /// Sends the requests that have accumulated during a turn.
     pub(super) fn flush(&mut self, cx: &mut Context) {
         self.filters.send_changes(&mut self.link);
         self.confirmations.send(cx, &mut self.link);
@@ -283,7 +283,7 @@ impl Linked {
                 all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
             }
             ToHub::ShareReceipts(receipts) => self.credits.add(cx, &mut self.link, receipts),
-            // Lower levels record no places, and nothing waits for this step.
+            // Lower levels do not record the places of QoS 2 copies, and no session waits for this step.
             ToHub::Step { step, .. }
                 if step.step == Step::MarkIncomplete && self.link.group_level() < Some(Level::V0_4) => {}
             ToHub::Step { conn, request, step } => {
@@ -318,7 +318,7 @@ impl Linked {
         }
     }
 
-    /// Handles what must not overtake a connection's own retained messages: see [`super::publishes::Retains`].
+    /// Handles a request that must not overtake its connection's retained messages: see [`super::publishes::Retains`].
     fn handle_ordered(&mut self, cx: &mut Context, message: ToHub) {
         match message {
             ToHub::Subscribe { conn, request, app, terminal, subscriptions } => {
@@ -468,7 +468,7 @@ impl Linked {
         None
     }
 
-    /// Receipts and QoS 2 steps are committed up to `seq`.
+    /// Notifies the sessions whose receipts and QoS 2 steps are now committed, up to `seq`.
     pub(super) fn recorded(&mut self, cx: &mut Context, seq: u64) {
         while let Some((_, conn, request)) = self.recording.pop_front_if(|(covering, ..)| *covering <= seq) {
             cx.respond(conn, ToShard::Recorded(conn, request));

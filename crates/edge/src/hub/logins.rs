@@ -16,11 +16,11 @@ use crate::{logins::Question, messages::ToShard};
 /// The login state of one connection to the leader. It is reset when the link is lost.
 #[derive(Debug, Default)]
 pub(super) struct LoginAsks {
-    /// By request.
+    /// The reply channels of the unanswered requests, by request number.
     under_way: HashMap<u64, oneshot::Sender<Result<LoginAnswer, RefuseReason>>>,
     /// Whether the leader has sent a policy.
     has_policy: bool,
-    /// Whether the leader has reported sign-outs. It can be asked only after that or a policy.
+    /// Whether the leader has reported sign-outs. Requests are sent only after that or after a policy.
     has_sign_outs: bool,
     /// The options of the policy that the leader sends next.
     pub(super) options: OptionsByStep,
@@ -49,7 +49,7 @@ impl LoginAsks {
         cx.shared.logins.set_has_sign_outs(true);
     }
 
-    /// The keys follow the policy. If there was none, the cluster has no login steps or rules.
+    /// Called when the keys arrive, which follow any policy. Without a policy, the cluster has no login steps or rules.
     pub(super) fn keys_told(&self, cx: &mut Context) {
         cx.shared.logins.set_has_sign_outs(self.has_sign_outs);
         if !self.has_policy {
@@ -69,7 +69,7 @@ impl LoginAsks {
         }
     }
 
-    /// Returns the response if it is to another kind of request.
+    /// Handles the response to a login request. Returns `answer` if it belongs to another kind of request.
     pub(super) fn answered(&mut self, request: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
         let Some(asker) = self.under_way.remove(&request) else { return Some(answer) };
         // The login may have timed out.

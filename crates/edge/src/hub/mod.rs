@@ -9,7 +9,7 @@
 //! shard or a stream: every queue has a bound, and a rule for what happens when it is full (see [`ports`] and
 //! [`net::link`]).
 //!
-//! [`Hub`] owns what concerns the whole edge: [`settings`], readiness, [`leaving`], shutdown and the [`sys`] topics.
+//! [`Hub`] owns the state of the whole edge: [`settings`], readiness, [`leaving`], shutdown and the [`sys`] topics.
 //! Everything that belongs to the link to one leader is in [`Linked`].
 
 mod bindings;
@@ -86,22 +86,21 @@ use crate::{
     shared::EdgeShared,
 };
 
-/// The number of items taken from each queue in one turn. Their outputs leave together.
+/// The maximum number of items taken from each queue in one turn. Their outputs are sent together.
 const BATCH_MAX: usize = 256;
 /// Gauges are set, and bridges and connections are reported, this often.
 const REPORT_EVERY_MS: u64 = 1_000;
-/// An edge that is refused repeatedly logs that this often.
+/// The minimum interval between log messages about the leader refusing this edge.
 const REFUSAL_LOGGED_EVERY_MS: u64 = 60_000;
 pub(crate) const NO_LINK: &str = "the edge has no link to the leader";
 
-/// What the hub knows about its edge.
 #[derive(Debug)]
 pub(crate) struct HubOptions {
     pub(crate) shared: Arc<EdgeShared>,
     pub(crate) shards: usize,
     pub(crate) addresses: NodeAddresses,
     pub(crate) reached: Vec<(Kind, String)>,
-    /// The first is the listener of `addresses.mqtt`.
+    /// The kinds of the edge's listeners. The first is the listener of `addresses.mqtt`.
     pub(crate) listeners: Vec<Kind>,
     pub(crate) configuration: Option<Arc<dyn Configuration>>,
     pub(crate) control_seeds: Vec<String>,
@@ -115,9 +114,9 @@ pub(crate) struct Hub {
     leaving: Leaving,
     settings: Settings,
     sys: Sys,
-    /// Where terminals of other edges may be redirected to.
+    /// The addresses to which other edges may redirect their terminals.
     reached: Vec<(Kind, String)>,
-    /// What the node serves for ACME, once it has served anything.
+    /// The node's latest ACME report, if it has made one.
     public_tls: Option<PublicTlsReport>,
     /// The wall-clock time of this turn, from which a new incarnation is taken.
     wall_ms: u64,
@@ -136,7 +135,7 @@ impl Hub {
             control_seeds: seeds,
             level,
         } = options;
-        // If the clock was set back, the leader refuses or recognises this incarnation, and the edge takes a higher one.
+        // If the clock was set back, the leader refuses or recognises this incarnation, and a higher one is chosen.
         let (edge, incarnation) = (shared.node, Incarnation(now.wall_ms.max(1)));
         let options = EdgeLinkOptions {
             edge,
@@ -165,8 +164,8 @@ impl Hub {
         }
     }
 
-    /// Handles an event, and a bounded amount of what waits in `queues`. The driver must then carry out
-    /// [`Self::actions`] and call [`Self::flush`].
+    /// Handles an event, and a bounded number of items from `queues`. The driver must then carry out [`Self::actions`]
+    /// and call [`Self::flush`].
     pub(crate) fn turn(&mut self, now: Now, mut event: Event, queues: &mut impl Queues) {
         (self.cx.now_ms, self.wall_ms) = (now.ms, now.wall_ms);
         self.linked.transients.room = queues.transient_room();
@@ -175,7 +174,7 @@ impl Hub {
             self.handle(std::mem::replace(&mut event, Event::Wake));
         }
         self.take(|hub| hub.linked.link.is_open().then(|| queues.control())?.map(Event::Control));
-        // Then timeouts: after a pause of the process the lease may be over, and nothing that waits may be delivered.
+        // Timeouts come next: after a pause of the process the lease may have expired, which must stop deliveries.
         let machine = &mut self.linked.link.machine;
         if machine.poll_timeout() <= now.ms {
             machine.set_stats(sys::own_stats(&self.cx));
@@ -189,7 +188,7 @@ impl Hub {
         self.finish_turn();
     }
 
-    /// Removes and returns what the driver must do, in order.
+    /// Removes and returns the actions for the driver, in order.
     pub(crate) fn actions(&mut self) -> impl Iterator<Item = Action> {
         self.cx.actions.drain(..)
     }
@@ -211,9 +210,9 @@ impl Hub {
         sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout()).min(self.cx.delays.next_end_ms())
     }
 
-    /// Returns whether the hub takes deliveries. They wait on their stream while there is no lease (the response to a
+    /// Returns whether the hub reads deliveries. They wait on their stream while there is no lease (the response to a
     /// heartbeat may be on its way), while a shard has no room, and before a new incarnation. An edge that shuts down
-    /// reads on, for the responses among them.
+    /// keeps reading, because the stream also carries responses.
     pub(crate) fn may_deliver(&self, now_ms: EdgeMs) -> bool {
         let is_open = self.linked.ending.is_none_or(|ending| ending.is_stopping);
         self.linked.link.machine.may_act(now_ms) && self.cx.ports.have_room() && is_open
@@ -228,7 +227,7 @@ impl Hub {
         self.linked.waiting().into_iter().chain([("delayed publishers", self.cx.delays.len())])
     }
 
-    /// Sends the bridges' counters and states to the leader. Only a cluster whose leaders know bridges has any.
+    /// Sends the bridges' counters and states to the leader. Bridges exist only if the leaders support them.
     pub(crate) fn report_bridges(&mut self, reports: Vec<BridgeReport>, states: Vec<BridgeState>) {
         let link = &self.linked.link;
         if link.is_welcome() && !reports.is_empty() && link.speaks(Level::V0_3) {
@@ -239,7 +238,6 @@ impl Hub {
         }
     }
 
-    /// Tells the shards to end their threads.
     pub(crate) fn stop_shards(&mut self) {
         self.cx.ports.push_all(|| ToShard::Stop);
     }
@@ -258,13 +256,13 @@ impl Hub {
         let cx = &mut self.cx;
         match event {
             Event::Shards(batch) => batch.into_iter().for_each(|message| self.handle_shard(message)),
-            // The link was given up in this turn. Its last frame would reach the shards after `LinkLost`.
+            // The link was closed in this turn, so its last frame would reach the shards after `LinkLost`.
             Event::Control(_) | Event::Frame(_) | Event::Deliver(_) if !self.linked.link.is_open() => {}
             Event::Control(frame) | Event::Frame(frame) => self.linked.handle_frame(cx, frame),
             Event::Deliver(frame @ (Deliver::Relayed(..) | Deliver::Published(..) | Deliver::Reply(..))) => {
                 self.linked.handle_deliver(cx, frame);
             }
-            // The terminals are being closed, and pull what they are owed from another edge.
+            // The connections are being closed, and their terminals will pull these pushes from another edge.
             Event::Deliver(_) if is_stopping => {}
             Event::Deliver(frame) => self.linked.handle_deliver(cx, frame),
             Event::Dialled(level) => self.dialled(level),
@@ -409,9 +407,9 @@ impl Hub {
         self.settings.welcomed(&mut self.cx, &self.linked.link);
         self.sys.follow_limits(&self.cx);
         self.cx.shared.set_apps(welcome.apps);
-        // This leader sends the other edges, if there are any.
+        // The new leader sends its own list of other edges, if there are any.
         self.cx.shared.set_peers(Vec::new());
-        // Before Resume, so that a drained edge learns that before it is live.
+        // Report the intake before Resume, so that a drained edge learns of its drain before it is live.
         self.leaving.leader_changed();
         self.advance_leaving();
         self.report_public_tls();
@@ -482,7 +480,7 @@ impl Hub {
             }
             LeaderControl::Drained(is_drained) => {
                 self.leaving.set_drained(cx, is_drained, self.linked.bindings.len());
-                // Before the link is live, and the edge would accept terminals.
+                // Apply this now, before the link is live and the edge would accept terminals.
                 self.advance_leaving();
             }
             LeaderControl::SendAway(order) => leaving::send_away(cx, order),

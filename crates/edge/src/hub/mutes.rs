@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{AppId, PushId, TerminalSet, link::Mute};
 
-/// At most one set per app. The first frame for an app on a new link replaces its set.
+/// The muted terminals, in at most one set per app. The first frame for an app on a new link replaces its set.
 #[derive(Debug, Default)]
 pub(super) struct Mutes {
     by_app: BTreeMap<AppId, Arc<TerminalSet>>,

@@ -22,7 +22,7 @@ pub(super) struct Payloads {
 struct Fetching {
     /// The shards whose deliveries wait for the payload.
     shards: BTreeSet<u16>,
-    /// Set if the push was dispatched, not pulled.
+    /// The stamp for measuring latency, if the push was dispatched rather than pulled.
     stamp: Option<Stamp>,
 }
 
@@ -36,7 +36,6 @@ impl Payloads {
         self.fetching.len()
     }
 
-    /// Caches a message, and returns it.
     pub(super) fn keep(&mut self, push: PushId, message: Message, stamp: Option<Stamp>) -> Outgoing {
         let shared = Outgoing::stamped(message, stamp);
         self.cache.insert(push, shared.clone());
@@ -63,7 +62,7 @@ impl Payloads {
             self.fetch(cx, link, push, shard, None);
             return None;
         };
-        // A terminal that pulls the push later was not kept waiting, so its latency is not measured.
+        // Remove the stamp, because the latency of a push that is pulled later is not measured.
         Some(match message.stamp() {
             Some(_) => self.keep(push, message.message().clone(), None),
             None => message,

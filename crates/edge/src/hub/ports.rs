@@ -2,12 +2,12 @@
 
 use crate::messages::{ShardDelivery, ToShard};
 
-/// Messages gathered for a shard whose inbox is full, before the hub stops taking deliveries from the leader, and drops
-/// QoS 0 messages. Answers and orders are bounded by the connections they are for.
+/// While this many messages wait for one shard, the hub stops reading deliveries and drops QoS 0 messages for that
+/// shard. Responses and orders are still queued, because the number of connections bounds them.
 const GATHERED_MAX: usize = 8 * 1024;
 
-/// One queue per shard. The hub never waits for a shard: what its inbox does not take is gathered here, and the
-/// deliver stream waits, and with it the leader, until there is room again.
+/// One queue per shard, for the messages that have not entered its inbox yet. A full queue pauses the delivery stream,
+/// which applies backpressure to the leader.
 #[derive(Debug)]
 pub(crate) struct Ports {
     ports: Vec<Port>,
@@ -18,9 +18,9 @@ pub(crate) struct Ports {
 #[derive(Debug, Default)]
 struct Port {
     gathered: Vec<ToShard>,
-    /// How many pushes its bundles have beyond one each.
+    /// The number of pushes in the queued bundles, beyond one per bundle.
     bundled: usize,
-    /// [`Ports::last`] waits for what is gathered here.
+    /// Whether the messages in [`Ports::last`] wait for this queue to be flushed.
     is_awaited: bool,
 }
 
@@ -49,14 +49,14 @@ impl Ports {
         port.gathered.push(message);
     }
 
-    /// Sends this only when every shard's inbox has what was pushed before: what the shard then tells another shard cannot
-    /// overtake any of that.
+    /// Queues a message that is sent only after all earlier messages are in their shards' inboxes. So nothing that the
+    /// receiving shard then sends to another shard can overtake them.
     pub(crate) fn push_last(&mut self, shard: u16, message: ToShard) {
         self.ports.iter_mut().for_each(|port| port.is_awaited = !port.gathered.is_empty());
         self.last.push((shard, message));
     }
 
-    /// For QoS 0 messages: where so much waits already, nothing is added, and the answer is `false`.
+    /// Queues a QoS 0 message, or returns `false` if the shard's queue is full.
     pub(crate) fn push_if_room(&mut self, shard: u16, message: ToShard) -> bool {
         let gathered = &mut self.ports[usize::from(shard)].gathered;
         let has_room = gathered.len() < GATHERED_MAX;
@@ -70,13 +70,12 @@ impl Ports {
         self.ports.iter_mut().for_each(|port| port.gathered.push(message()));
     }
 
-    /// Whether deliveries may be taken from the leader.
+    /// Returns whether every queue has room for deliveries.
     pub(crate) fn have_room(&self) -> bool {
         self.ports.iter().all(Port::has_room)
     }
 
-    /// Offers each shard all that was gathered for it, as one batch. `offer` takes the batch out of the vector if the
-    /// shard's inbox has room.
+    /// Offers each shard its queued messages as one batch. `offer` empties the vector if the shard's inbox has room.
     pub(crate) fn flush(&mut self, mut offer: impl FnMut(u16, &mut Vec<ToShard>)) {
         self.hand_over(&mut offer);
         if !self.last.is_empty() && !self.ports.iter().any(|port| port.is_awaited) {
@@ -104,7 +103,7 @@ impl Ports {
 mod tests {
     use super::*;
 
-    /// Flushes to the shards that have room, and returns what shard 0 received.
+    /// Flushes to the shards that have room, and returns the messages that shard 0 received.
     fn flush(ports: &mut Ports, with_room: &[u16]) -> Vec<ToShard> {
         let mut received = [Vec::new(), Vec::new()];
         ports.flush(|shard, batch| {

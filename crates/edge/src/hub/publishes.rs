@@ -28,10 +28,9 @@ use crate::{
     metrics as names,
 };
 
-/// Publishes kept while they wait for their commit; beyond, PUBLISH is refused (quota exceeded).
+/// The maximum number of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded.
 pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
-/// Bytes of publishes that wait for their commit; beyond, PUBLISH is refused (quota exceeded), or dropped if it has
-/// QoS 0.
+/// The maximum bytes of uncommitted publishes. Beyond it, a PUBLISH is refused likewise, or dropped if it has QoS 0.
 const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
 
 /// While this many bundles or single publishes wait for their commits, shards collect small bundles for a moment.
@@ -43,13 +42,12 @@ pub(super) struct Publishes {
     /// By sequence number.
     pending: Unanswered<PendingPublish>,
     bytes: usize,
-    /// How many more messages than sequence numbers wait, because a bundle has one number.
+    /// The number of messages in the pending bundles, beyond one per bundle.
     bundled: usize,
     pub(super) retains: Retains,
     chains: Chains,
 }
 
-/// A publish that waits for its commit.
 #[derive(Debug)]
 struct PendingPublish {
     conn: ConnId,
@@ -57,37 +55,37 @@ struct PendingPublish {
     size: usize,
 }
 
-/// What its commit means to the connection.
+/// The kind of a pending item, which determines how its response is handled.
 #[derive(Debug)]
 enum What {
-    /// The session waits for it.
+    /// A PUBLISH or PUBREL whose session waits for the response.
     Asked(RequestNo),
-    /// Sessions of that connection's shard wait for a bundle of messages or of PUBRELs.
+    /// A bundle of messages or of PUBRELs, for which sessions on the shard of `conn` wait.
     Bundle(Askers),
     /// A QoS 0 message for the log.
     Relay(RequestNo, Box<Untracked>),
-    /// Below level 8, a retained message with QoS 0: nobody waits, but what comes behind it does.
+    /// A retained QoS 0 message, below level 8. It has no response, but later requests wait for it in `Retains`.
     Retain,
-    /// A report of an application, and the request of one that waits.
+    /// Application receipts, with the session's request number if it waits for the response.
     AppReceipts(Option<RequestNo>),
-    /// A message with QoS 0 that is an event: nobody waits.
+    /// A QoS 0 message that is logged as an event. No session waits for it.
     Event,
-    /// What a connection has left of retained messages. Its later requests wait in [`Retains`].
+    /// A connection's position in its unsent retained messages. Its later requests wait in [`Retains`].
     RetainedLeft,
-    /// New rights of a will: the answer to AUTH waits.
+    /// A will's new permission. The response to AUTH waits for it.
     RenewWill,
 }
 
-/// Who waits for the messages of a bundle.
+/// The session requests that wait for the messages of a bundle.
 #[derive(Debug)]
 struct Askers {
     all: Vec<Asker>,
-    /// A bit for each that has its response.
+    /// One bit per entry of `all`, set once it has been answered.
     answered: u64,
 }
 
 impl Askers {
-    /// Returns the responses for all who still wait, apart from the `deferred` ones.
+    /// Returns the responses for the unanswered requests, except those in the `deferred` bit mask.
     fn answer(&mut self, result: PublishResult, deferred: u64) -> Vec<(Asker, PublishResult)> {
         let skipped = self.answered | deferred;
         self.answered |= !deferred;
@@ -111,11 +109,11 @@ fn respond(cx: &mut Context, chains: &mut Chains, conn: ConnId, mut answers: Vec
     cx.respond(conn, ToShard::PublishedAll(answers));
 }
 
-/// Connections whose retained QoS 0 messages wait for their commit, and what they sent behind them.
+/// The connections with uncommitted retained QoS 0 messages, and the requests that they sent afterwards.
 ///
-/// Such a message is answered by nothing, so a terminal may subscribe right behind it, and then it must find it
-/// ([MQTT-3.3.1-5]: the order of one connection). Publishes and session requests reach the leader on streams of their
-/// own; so requests that ask for retained messages wait here. Bounded: a session has few requests under way.
+/// Such a message is not acknowledged, so a terminal may subscribe right after it, and must then receive it
+/// ([MQTT-3.3.1-5]). Publishes and session requests reach the leader on separate streams, so subscription changes and
+/// requests for retained messages wait here. This is bounded, because a session has few outstanding requests.
 #[derive(Debug, Default)]
 pub(super) struct Retains(HashMap<ConnId, Retaining>);
 
@@ -126,7 +124,7 @@ struct Retaining {
 }
 
 impl Retains {
-    /// Gives the message back if nothing is in its way.
+    /// Holds `message` if its connection has uncommitted retained messages, and otherwise returns it.
     pub(super) fn hold(&mut self, conn: ConnId, message: ToHub) -> Option<ToHub> {
         match self.0.get_mut(&conn) {
             Some(retaining) => retaining.held.push(message),
@@ -139,7 +137,7 @@ impl Retains {
         self.0.entry(conn).or_default().uncommitted += 1;
     }
 
-    /// One is committed (or refused); what the last one held up.
+    /// Records that a retained message is committed or refused. After the last one, returns the held requests.
     fn end(&mut self, conn: ConnId) -> Vec<ToHub> {
         let Some(retaining) = self.0.get_mut(&conn) else { return Vec::new() };
         retaining.uncommitted -= 1;
@@ -171,7 +169,7 @@ impl Publishes {
         let is_full = self.messages() >= PUBLISHES_MAX / 4 * 3 || self.bytes >= PUBLISHES_LEN_MAX / 2;
         for (flag, is_set) in [(&cx.shared.has_many_publishes, has_many), (&cx.shared.is_lane_full, is_full)]
         {
-            // A store would take the cache line from all shards.
+            // Store only on a change, because a store invalidates the cache line for all shards.
             if flag.load(Ordering::Relaxed) != is_set {
                 flag.store(is_set, Ordering::Relaxed);
             }
@@ -198,7 +196,7 @@ impl Publishes {
                 named.for_each(|(_, (conn, _))| cx.delays.begin(*conn, until_ms));
             }
             Some(pending) => cx.delays.begin(pending.conn, until_ms),
-            // The response came first, among the deliveries.
+            // The response has already arrived on the delivery stream.
             None => {}
         }
     }
@@ -211,7 +209,7 @@ impl Publishes {
     }
 }
 
-/// What a publish reads and changes.
+/// The parts of the hub's state that a publish needs.
 pub(super) struct Publisher<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -265,7 +263,7 @@ impl Publisher<'_> {
         }
     }
 
-    /// The bundle that reaches a limit is still taken whole.
+    /// Sends a bundle, or refuses all of it if the lane is already full. So one bundle may exceed the limits.
     fn publish_messages(
         &mut self,
         BundledPublishes { messages, askers, chained, options, .. }: BundledPublishes,
@@ -308,7 +306,7 @@ impl Publisher<'_> {
         }
     }
 
-    /// Counts a QoS 0 message that the log has not taken. It is dropped, because it could overtake earlier messages.
+    /// Counts a QoS 0 message that was not logged. It is dropped, because it could overtake earlier messages.
     fn count_unlogged(&mut self, is_retained: bool) {
         counter!(names::RETAIN_REFUSED).increment(u64::from(is_retained));
         self.cx.count_dropped("refused");
@@ -323,7 +321,7 @@ impl Publisher<'_> {
     ) {
         let message = message.message().clone();
         let size = message.size();
-        // One that has expired already still replaces what was kept before it.
+        // A message that has already expired still replaces the previous retained message.
         let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
         let body = PublishBody::Retain { message, ttl_ms };
         if self.push_publish(PendingPublish { conn, what: What::Retain, size }, terminal, body) {
@@ -352,7 +350,7 @@ impl Publisher<'_> {
     }
 
     pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
-        // No page may be read while the log has a position before it.
+        // Hold the requests for pages until this commits, so that the log never has an outdated position.
         self.state.retains.begin(conn);
         let pending = PendingPublish { conn, what: What::RetainedLeft, size: left.size() };
         self.push_anyway(pending, terminal, PublishBody::RetainedLeft(left));
@@ -363,14 +361,14 @@ impl Publisher<'_> {
         self.push_anyway(pending, terminal, PublishBody::RenewWill(renewal));
     }
 
-    /// For what has found room, or must not be refused and is bounded by its connection.
+    /// Sends an item regardless of the limits. For items that must not be refused, and that their connection bounds.
     fn push_anyway(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) {
         let seq = self.link.machine.publish_anyway(|seq| Publish { seq, terminal, body });
         self.state.bytes += pending.size;
         self.state.pending.push(seq, pending);
     }
 
-    /// These leave half of the room to what terminals wait for.
+    /// Logs a QoS 0 message as an event, unless the lane is half full. The rest is reserved for awaited messages.
     pub(super) fn event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
         let has_room = self.state.messages() < PUBLISHES_MAX / 2 && self.state.bytes < PUBLISHES_LEN_MAX / 2;
         let pending = PendingPublish { conn, what: What::Event, size: message.message().size() };
@@ -380,7 +378,7 @@ impl Publisher<'_> {
         }
     }
 
-    /// Says whether there is room.
+    /// Sends an item, or returns `false` if the lane is full.
     fn push_publish(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) -> bool {
         self.push_built(pending, terminal, |_, _| body)
     }
@@ -397,7 +395,7 @@ impl Publisher<'_> {
         }
         let state = &mut *self.state;
         let publish = |seq| Publish { seq, terminal, body: build(state, seq) };
-        // When many terminals leave at once, their events take no room from those that stay.
+        // Bypass the link's own limit, so that the events of a mass disconnect do not crowd out publishes.
         let seq = match self.has_events {
             true => Some(self.link.machine.publish_anyway(publish)),
             false => self.link.machine.publish(publish),
@@ -428,7 +426,7 @@ impl Publisher<'_> {
     ) -> Option<Vec<ToHub>> {
         let PendingPublish { conn, what, size } = self.state.pending.answer(seq)?;
         self.state.bytes -= size;
-        // Committed before the leader changed: whether anybody subscribes is not known any more.
+        // The item was committed before the leader changed, so it is unknown whether it had subscribers.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
         if matches!(what, What::Asked(_)) {
             self.state.chains.answered(conn, result);
@@ -448,7 +446,7 @@ impl Publisher<'_> {
                     self.cx.count_dropped("taken-over");
                     self.transients.relayed(self.cx, conn, request, message.order);
                 }
-                // Only `Unavailable` arrives behind the deliveries of the earlier messages.
+                // Only `Unavailable` is ordered after the earlier messages' deliveries, so relaying could overtake.
                 Err(reason)
                     if reason != RefuseReason::Unavailable
                         && self.link.group_level() >= Some(Level::V0_4) =>

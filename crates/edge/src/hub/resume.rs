@@ -1,4 +1,4 @@
-//! Collects the reports of all shards for Resume, which tells a new leader what this edge holds.
+//! Collects the reports of all shards for Resume, which tells a new leader this edge's state.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -37,12 +37,12 @@ impl Resume {
     }
 
     pub(super) fn send(self, link: &mut EdgeLink, bindings: &Bindings, ends: &Ends, filters: FilterDelta) {
-        // A connection that the last frame of the old link has bound is not reported, so it pulls its pending pushes.
+        // A connection bound by the old link's last frame has no report. The default makes it pull its pushes.
         let feed = |conn| self.terminals.get(conn).copied().unwrap_or_default();
         let bound = bindings.iter().map(|((app, id), it)| it.report(*app, id.clone(), feed(&it.conn)));
         let overtaken = ends.overtaken().filter(|old| bindings.get(old.app, &old.terminal).is_none());
         let mut reports: Vec<BindingReport> = bound.chain(overtaken.cloned()).collect();
-        // Frames must not depend on hash order, or a simulated run could not be replayed. The leader needs this order.
+        // The leader needs this order. It also removes hash order, which would keep a simulation from being replayed.
         reports.sort_unstable_by_key(|report| (report.no, report.epoch));
         link.resume(reports, filters, self.in_flight, self.shared);
     }

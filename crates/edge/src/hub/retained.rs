@@ -17,12 +17,12 @@ use crate::{
     messages::{ConnId, RetainedPage, ToShard},
 };
 
-/// Pages asked for at once. A page may be 64 KiB, or one message ([`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`]): with more, a wave
-/// of subscribers would fill the edge's memory and the leader's time.
+/// The limit on outstanding page requests, so that a surge of subscribers cannot exhaust the edge's memory and the
+/// leader's time. A page holds up to 64 KiB or one message ([`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`]).
 const UNDER_WAY_MAX: usize = 64;
 
-/// Who asked for pages. What waits is bounded by the sessions: each asks for its next page when it has taken the last.
-/// With the link all of it is forgotten: sessions ask again on the next one.
+/// The sessions' requests for pages. Bounded, because a session requests a page only after it has taken the previous
+/// one. The requests are dropped when the link is lost, and the sessions repeat them on the next link.
 #[derive(Debug, Default)]
 pub(super) struct RetainedAsks {
     under_way: HashMap<u64, (ConnId, RequestNo)>,
@@ -46,7 +46,7 @@ impl RetainedAsks {
         self.waiting.push_back(Waiting { conn, request, terminal, ask });
     }
 
-    /// Called after the leader was sent the filters: it relays whatever is retained later than a page is read.
+    /// Must be called after the filters are sent, so that the leader relays messages retained after it reads a page.
     pub(super) fn send(&mut self, cx: &mut Context, link: &mut EdgeLink, bindings: &Bindings) {
         while self.under_way.len() < UNDER_WAY_MAX {
             let Some(Waiting { conn, request, terminal, ask }) = self.waiting.pop_front() else {
@@ -54,7 +54,7 @@ impl RetainedAsks {
             };
             let is_here = bindings.get(ask.app, &terminal).is_some_and(|binding| binding.conn == conn);
             if !is_here {
-                continue; // it left while it waited
+                continue; // The connection ended while its request was queued.
             }
             match link.request(SessionRequestBody::Retained(ask)) {
                 Some(number) => drop(self.under_way.insert(number, (conn, request))),
@@ -66,7 +66,7 @@ impl RetainedAsks {
         }
     }
 
-    /// Returns the response if it is to another kind of request. `after`: see [`RetainedPage::after`].
+    /// Handles a page, or returns `answer` if it is for another kind of request. `after` is [`RetainedPage::after`].
     pub(super) fn answered(
         &mut self,
         cx: &mut Context,

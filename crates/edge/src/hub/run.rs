@@ -29,7 +29,7 @@ use crate::{
 /// The longest time between two turns.
 const WAIT_MAX_MS: u64 = 60_000;
 
-/// What the edge's handle asks of the hub.
+/// A command from the edge's handle to the hub.
 #[derive(Debug)]
 pub(crate) enum Order {
     /// See [`Event::Leave`].
@@ -40,7 +40,6 @@ pub(crate) enum Order {
     Seeds(Vec<String>),
     /// See [`Event::PublicTls`].
     PublicTls(cluster_proto::acme::PublicTlsReport),
-    /// End now.
     Stop,
 }
 
@@ -174,13 +173,13 @@ impl Driver {
             }
             Action::Drained(is_drained) => drop(drained.send_replace(is_drained)),
             Action::RunBridges(all) => {
-                // The last counters of the bridges that leave this edge.
+                // Report the final counters of any bridges that are about to leave this edge.
                 self.hub.report_bridges(bridges.reports(), Vec::new());
                 bridges.follow(all);
             }
             Action::StopBridges => bridges.stop(),
             Action::ReportBridges => {
-                // Read first: a bridge that is shown as connected has reported what it lost before.
+                // Read the states first, so that a bridge reported as connected has also reported its earlier losses.
                 let states = bridges.states();
                 self.hub.report_bridges(bridges.reports(), states);
             }
@@ -201,7 +200,7 @@ impl Driver {
 }
 
 impl Inputs {
-    /// A stream that refuses the frame has ended, and its [`FromLeader::Closed`] is on its way.
+    /// Sends a frame. An error is ignored: the stream has ended, and [`FromLeader::Closed`] will follow.
     fn send(&self, frame: ToLeader) {
         let Some(streams) = &self.streams else { return };
         match frame {

@@ -1,7 +1,7 @@
 //! Applies the cluster's settings to the edge, and reports the node's own settings to the leader.
 //!
-//! The settings of a new link take effect with its Welcome. So they precede the keys and logins that let the edge admit
-//! terminals, and those of a deposed leader, whose Welcome is rejected, never take effect.
+//! The settings of a new link take effect with its Welcome. So they precede the keys and login policy that let the edge
+//! admit terminals, and the settings of a deposed leader, whose Welcome is rejected, never take effect.
 
 use std::{mem, sync::Arc};
 
@@ -22,7 +22,7 @@ pub(super) struct Settings {
     own: Option<watch::Receiver<NodeSettings>>,
     listeners: Vec<Kind>,
     applied: Arc<SharedSettings>,
-    /// The settings that have preceded the Welcome on this link.
+    /// The settings that arrived before the Welcome on this link.
     announced: SharedSettings,
     /// Whether the leader assumes that the TLS listeners are served.
     is_tls_advertised: bool,

@@ -20,7 +20,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Sys {
     topics: SysTopics,
-    /// 0 turns the topics off.
+    /// The sampling interval. 0 turns the topics off.
     interval_ms: u64,
     pub(super) next_ms: EdgeMs,
 }
@@ -41,7 +41,7 @@ impl Sys {
         }
     }
 
-    /// Publishes the values that have changed to these apps, which have subscribers.
+    /// Publishes the changed values to `apps`, which are the apps with `$SYS` subscribers.
     pub(super) fn publish(&mut self, cx: &mut Context, cluster: Stats, apps: Vec<AppId>) {
         self.next_ms = cx.now_ms + self.interval_ms;
         let changed = self.topics.sample(cx.now_ms, own_stats(cx), cluster);
@@ -65,7 +65,7 @@ impl Sys {
             return Vec::new();
         }
         let values = self.topics.values(cx.now_ms, own_stats(cx), cluster);
-        // They have QoS 0, so no session resumes them by their id.
+        // These messages have QoS 0, so no session resumes them by their id.
         let kept = |message| RetainedPublish { id: PushId::retained(0), message, expires_at_ms: None };
         messages(app, &values, filter).map(kept).collect()
     }

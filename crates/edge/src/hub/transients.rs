@@ -23,9 +23,9 @@ use crate::{
 pub(super) struct Transients {
     /// The number of frames sent on the transient stream of this connection.
     sent: u64,
-    /// How many of them the last fence has covered.
+    /// The value of `sent` at the last fence.
     fenced: u64,
-    /// How many more frames that stream can queue in this turn.
+    /// The number of further frames that the transient stream can queue in this turn.
     pub(super) room: usize,
     /// The highest push id that has arrived among the deliveries.
     dispatched: PushId,
@@ -74,7 +74,7 @@ impl Transients {
         self.room -= 1;
     }
 
-    /// Makes the leader read all that was forwarded before it reads on in the publish lane.
+    /// Makes the leader read all messages forwarded so far before it continues with the publish lane.
     pub(super) fn fence(&mut self, cx: &mut Context, link: &Link, terminal: TerminalId) {
         if self.sent > self.fenced && link.speaks(Level::V0_3) {
             self.fenced = self.sent;
@@ -85,7 +85,7 @@ impl Transients {
         }
     }
 
-    /// Relays a QoS 0 message that the log has not taken. It is not retained, and below level 9 it may overtake.
+    /// Relays a QoS 0 message that was not logged. It is not retained, and below level 9 it may overtake earlier ones.
     pub(super) fn relay_unlogged(
         &mut self,
         cx: &mut Context,
@@ -103,7 +103,7 @@ impl Transients {
         self.relayed(cx, conn, request, message.order);
     }
 
-    /// `order`: not set if the leader has not said it.
+    /// Passes a relayed message's order to its shard. If the leader has set none, the message follows the last push.
     pub(super) fn relayed(&self, cx: &mut Context, conn: ConnId, request: RequestNo, order: Order) {
         let order = if order.is_set() { order } else { Order::behind(self.dispatched) };
         cx.ports.push_last(conn.shard, ToShard::Relayed(conn, request, order));
@@ -113,7 +113,7 @@ impl Transients {
 /// Passes a message that the leader has relayed to the shards that may have subscribers.
 pub(super) fn receive(cx: &mut Context, bindings: &Bindings, transient: Transient, order: Order) {
     let Ok(message) = codec::decode_value::<Message>(&transient.body) else {
-        // Another edge's mistake must not cost us the link.
+        // A malformed message from another edge must not close this edge's link.
         return tracing::warn!(origin = %transient.origin, "a relayed message is malformed");
     };
     let expires_at_ms = transient.ttl_ms.map(|ttl_ms| cx.now_ms.saturating_add(ttl_ms));
@@ -133,7 +133,7 @@ fn show_everywhere(cx: &mut Context, message: &Untracked) {
     }
 }
 
-/// A member that has gone meanwhile gets nothing, and neither does another in its place: QoS 0.
+/// Passes a message to members of shares. As it has QoS 0, it is not reassigned if a member has disconnected.
 fn show_members(cx: &mut Context, bindings: &Bindings, message: &Untracked, members: &[TerminalNo]) {
     for shard in (0u16..).take(cx.ports.len()) {
         let is_there = |no: &TerminalNo| bindings.shard_of(*no) == Some(shard);

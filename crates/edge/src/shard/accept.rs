@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{inbox::InboxServer, listener::Bound, shared::EdgeShared};
 
-/// Connections that are accepted in one turn, and that may wait for the shard after their handshakes.
+/// The limit on connections accepted per turn, and on those that wait for the shard after their handshakes.
 const TOGETHER_MAX: usize = 64;
 /// The pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -57,9 +57,9 @@ impl Drop for HandshakeThreads {
 
 /// Dropping it closes the listeners.
 pub(super) struct Acceptor {
-    /// An edge has one listener of each kind.
+    /// The listener without handshakes. An edge has at most one listener of each kind.
     plain: Option<(TcpListener, Entrance)>,
-    /// When to accept from it again, if connections may be waiting.
+    /// When to accept from `plain` again, if connections may be waiting.
     due_at: Option<Instant>,
     opened: mpsc::Receiver<Opened>,
 }
@@ -94,7 +94,7 @@ impl Acceptor {
         Ok(Self { plain, due_at: None, opened })
     }
 
-    /// Called when the poller reports the listener.
+    /// Schedules an `accept` after the poller has reported the listener as ready.
     pub(super) fn wake(&mut self) {
         self.due_at.get_or_insert_with(Instant::now);
     }

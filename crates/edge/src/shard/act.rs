@@ -22,7 +22,7 @@ use crate::{
 };
 
 impl<T: Transport> Shard<T> {
-    /// Lets the session of `slot` take something in, and does what it asks.
+    /// Calls `input` with the session in `slot`, and performs the actions that the session requests.
     pub(super) fn with_session<R>(
         &mut self,
         slot: u32,
@@ -36,7 +36,7 @@ impl<T: Transport> Shard<T> {
         result
     }
 
-    /// Passes a QoS 0 PUBLISH to its session. One that is just relayed gives its connection no output and no earlier deadline.
+    /// Passes a QoS 0 PUBLISH to its session. A plain relay changes no output or deadline, so it skips `perform`.
     #[inline]
     pub(super) fn take_unanswered(&mut self, slot: u32, publish: Packet) {
         let at = self.moment(slot);
@@ -217,7 +217,7 @@ impl<T: Transport> Shard<T> {
         self.counters.receipts.add(1);
     }
 
-    /// Those with QoS 0 give way when too much waits for the hub, as other QoS 0 messages do.
+    /// Forwards application receipts. Like other QoS 0 messages, those with QoS 0 are dropped if the hub is behind.
     fn app_receipts(&mut self, slot: u32, request: Option<RequestNo>, receipts: Option<Box<AppReceipts>>) {
         let has_room = request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX;
         let Some(mut receipts) = receipts.filter(|_| has_room) else {
@@ -243,7 +243,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// How an inbound exchange is known to the log. A session that outlives its connection has a number.
+    /// Returns the log's key for an inbound exchange. That needs a terminal number, which persistent sessions have.
     pub(super) fn inbound(&self, slot: u32, packet_id: u16) -> Option<Inbound> {
         let connection = self.connections.get(slot as usize)?;
         Some(Inbound { no: connection.no?, bind_no: connection.bind_no, packet_id })
@@ -257,7 +257,7 @@ impl<T: Transport> Shard<T> {
         to_hub::add_before_bundle(&mut self.to_hub, ToHub::Step { conn, request, step });
     }
 
-    /// The next connection waits for this, as for a message.
+    /// Logs the position of the unsent retained messages. The terminal's next connection waits for the commit.
     fn leave_retained(&mut self, slot: u32, rest: Vec<RetainedRest>) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         self.await_commit(slot);
@@ -265,15 +265,15 @@ impl<T: Transport> Shard<T> {
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
     }
 
-    /// Clears the stored position that the connection is about to move past, because its end may never be reported. The
-    /// hub asks for the first page after that is committed.
+    /// Clears the stored position in the retained messages, because this connection moves past it and may never report
+    /// its own. The hub requests the first page after the commit.
     pub(super) fn take_retained(&mut self, slot: u32) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         let left = Box::new(RetainedLeft { no, bind_no, rest: Vec::new() });
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
     }
 
-    /// The end of the connection waits for this, as for a message.
+    /// Logs the will's new permission. The end of the connection waits for the commit, as it does for a message.
     fn renew_will(&mut self, slot: u32, right: WillRight) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         self.await_commit(slot);
@@ -303,14 +303,14 @@ impl<T: Transport> Shard<T> {
         self.stats.subscriptions = self.subscriptions.count();
     }
 
-    // ------------------------------------------------------------ the end
+    // ------------------------------------------------------------ closing
 
     fn close(&mut self, slot: u32, close: Close) {
         let Close { cause, session_expiry_s, will, unacknowledged, .. } = close;
         self.counters.closed(cause);
         let has_messages_under_way = self.finish_publishing(slot, cause, will);
         self.note_closed(slot, cause);
-        // Bound or not: the hub knows whether a Bind is under way.
+        // Sent even without a binding, because the hub may have a pending `Bind`.
         self.ask(slot, |conn, app, terminal| {
             ToHub::Closed(Box::new(ClosedPart {
                 conn,
@@ -332,10 +332,10 @@ impl<T: Transport> Shard<T> {
         );
         connection.unread = None;
         self.stats.connected -= u64::from(std::mem::take(&mut connection.counted));
-        // Who said DISCONNECT reads no more.
+        // A terminal reads nothing after its DISCONNECT, so plain TCP is closed at once.
         let is_over = cause == CloseCause::Disconnected && connection.socket.is_plain();
         connection.closing_until_ms = Some(if is_over { now_ms } else { now_ms + CLOSING_MS });
-        // A terminal that left does not listen any more.
+        // In these cases the terminal will not read the remaining output.
         if matches!(cause, CloseCause::Disconnected | CloseCause::ConnectionLost | CloseCause::ConnectTimeout)
         {
             connection.out.free(&mut self.pool);

@@ -15,10 +15,10 @@ use crate::{
     messages::{Decided, Job, Purpose, ToHub},
 };
 
-/// Connections whose attributes are asked for at once, after a change of rules.
+/// The limit on concurrent attribute lookups after a change of the ACL rules.
 const RULED_TOGETHER_MAX: usize = 128;
 
-/// The connections for which changed rules do not hold yet.
+/// The connections to which changed ACL rules have not been applied yet.
 #[derive(Debug, Default)]
 pub(super) struct Unruled {
     slots: BTreeSet<u32>,
@@ -50,7 +50,7 @@ impl<T: Transport> Shard<T> {
         self.decide(slot, Purpose::Connect, attempt, own);
     }
 
-    /// A bridge finds out by the end of its connection if there is no seat for it.
+    /// Adds a bridge's connection. If the edge has no room, the bridge sees its connection close.
     pub(super) fn seat_bridge(&mut self, now: Now, socket: T, grant: Grant) {
         let slot = self.insert(now, socket, now.ms);
         self.bridges.retain(|(_, other)| other.terminal != grant.terminal);
@@ -68,7 +68,7 @@ impl<T: Transport> Shard<T> {
         self.decide(slot, Purpose::Renew, attempt, own);
     }
 
-    /// What steps are to be asked about, unless the password is a credential of this cluster.
+    /// Returns the input for the login steps, or `None` if no step applies or the password is a cluster credential.
     fn attempt(
         &self,
         slot: u32,
@@ -87,7 +87,7 @@ impl<T: Transport> Shard<T> {
                 peer: socket.peer(),
                 client_id: client_id.to_owned(),
                 user,
-                // Not a part of the buffer that all connections are read into.
+                // Copied, so that the attempt does not keep the shard's read buffer alive.
                 password: password.map(|password| Bytes::copy_from_slice(&password)),
                 certificates: socket.certificates().to_vec(),
             }
@@ -102,12 +102,12 @@ impl<T: Transport> Shard<T> {
         mut own: Result<Grant, AuthRefusal>,
     ) {
         let is_told = self.shared.logins.is_told();
-        // After `is_told`, because that implies the cluster's rules. The terminal retries with a new handshake.
+        // Checked after `is_told`, which implies that the cluster's TLS rules are in force. The terminal reconnects.
         if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
         }
         let policy = self.shared.logins.policy();
-        // The leader refuses these ids to the login steps.
+        // A bridge's id is reserved. For the login steps, the leader enforces that.
         let is_bridge = |grant: &Grant| {
             self.shared.bridge_ids.load().iter().any(|(app, id)| *app == grant.app && *id == grant.terminal)
         };
@@ -170,7 +170,7 @@ impl<T: Transport> Shard<T> {
             self.trace_granted(slot, grant);
         }
         match (purpose, result.map(|grant| self.within_certificate(slot, grant))) {
-            // Where the other edges are is told only to those who may use them.
+            // Only authenticated terminals learn the addresses of other edges.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
             (Purpose::Connect, mut result) => {
                 self.follow_limits();
@@ -199,7 +199,7 @@ impl<T: Transport> Shard<T> {
 
     fn renewed(&mut self, slot: u32, result: Result<Grant, AuthRefusal>) {
         self.with_session(slot, |session, at, out| session.handle_reauthenticated(at, result, out));
-        // The session refuses a credential of another terminal, and is closed then.
+        // If the credential belonged to another terminal, the session has closed.
         let live = self.connections.get(slot as usize).filter(|connection| connection.session.is_live());
         let Some(issued_at) = live.and_then(|c| c.session.grant()).map(|grant| grant.credential_issued_at)
         else {
@@ -209,7 +209,7 @@ impl<T: Transport> Shard<T> {
         self.recheck_attributes(slot);
     }
 
-    /// No connection outlives the certificate it has shown.
+    /// Makes the grant expire no later than the connection's client certificate.
     fn within_certificate(&self, slot: u32, grant: Grant) -> Grant {
         let left_s = self.shown(slot).map(|shown| (shown.until_s + 1).saturating_sub(self.wall_s));
         let ends_ms = left_s.map(|left_s| self.now_ms.saturating_add(left_s.saturating_mul(1_000)));
@@ -220,7 +220,7 @@ impl<T: Transport> Shard<T> {
         self.connections.get(slot as usize)?.socket.certificate()
     }
 
-    // ------------------------------------------------------------ who is in already
+    // ------------------------------------------------------------ existing connections
 
     pub(super) fn logins_changed(&mut self, ruled_anew: &HashSet<AppId>) {
         let policy = self.shared.logins.policy();
@@ -249,14 +249,14 @@ impl<T: Transport> Shard<T> {
         self.conclude(slot, Purpose::Rules, Ok(grant));
     }
 
-    /// Has the attributes read again with the next tick, where news of a change may have missed the connection.
+    /// Reloads the terminal's attributes at the next tick. Called where the connection may have missed a change.
     pub(super) fn recheck_attributes(&mut self, slot: u32) {
         if self.grant_of(slot).is_some_and(|grant| self.shared.logins.policy().needs_attributes(grant)) {
             self.unruled.slots.insert(slot);
         }
     }
 
-    /// `None`: it may be any of them.
+    /// Closes the connections of the users with these serials, or of all users if `serials` is `None`.
     pub(super) fn users_voided(&mut self, serials: Option<&HashSet<u64>>) {
         for slot in self.slots() {
             let serial = self.grant_of(slot).and_then(|grant| grant.login.as_ref()?.serial);
@@ -266,7 +266,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Applies changed ACL rules to more connections. Also called on every tick, as the login worker may have been full.
+    /// Applies changed ACL rules to more connections. Also called on every tick, in case the login worker was full.
     pub(super) fn rule_some(&mut self) {
         while self.unruled.under_way < RULED_TOGETHER_MAX
             && let Some(slot) = self.unruled.slots.pop_first()

@@ -6,22 +6,21 @@ use fabric_core::mqtt::MessageHandle as _;
 use super::TRANSIENT_ROOM;
 use crate::messages::Untracked;
 
-/// The most messages of a burst. Only the last burst of a batch is written through one reused buffer; an earlier one needs
-/// a buffer for every subscriber. So a burst holds about as many small messages as one read brings.
+/// The maximum number of messages in a burst: about as many small messages as one read returns. That is because only
+/// the last burst of a batch is written through one reused buffer, while an earlier one needs a buffer per subscriber.
 const LEN_MAX: usize = 512;
-/// The most bytes of payloads, so that a burst has room at a terminal that reads.
+/// The maximum total payload size, so that a burst fits into the output of a terminal that keeps up.
 const BYTES_MAX: usize = TRANSIENT_ROOM;
 
 /// A message without status, on its way to the subscribers of this shard.
 #[derive(Debug)]
 pub(super) struct Transient {
     pub(super) untracked: Untracked,
-    /// The connection it was published over, if that is here.
+    /// The slot of the publisher's connection, if it is on this shard.
     pub(super) publisher: Option<u32>,
 }
 
 impl Transient {
-    /// One that was not published over a connection of this shard.
     pub(super) fn from_elsewhere(untracked: Untracked) -> Self {
         Self { untracked, publisher: None }
     }
@@ -36,7 +35,7 @@ impl Transient {
     }
 }
 
-/// Messages on one topic that wait to be shown, until the end of the batch at the latest.
+/// Messages on one topic that wait for delivery, until the end of the batch at the latest.
 #[derive(Debug, Default)]
 pub(super) struct Burst {
     messages: Vec<Transient>,
@@ -44,7 +43,7 @@ pub(super) struct Burst {
 }
 
 impl Burst {
-    /// Returns whether a message may be added without showing the earlier ones first.
+    /// Returns whether a message may be added without delivering the earlier ones first.
     #[inline]
     pub(super) fn takes(&self, message: &Transient) -> bool {
         self.messages.len() < LEN_MAX

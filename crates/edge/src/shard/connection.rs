@@ -10,46 +10,46 @@ use crate::codec::Outgoing;
 /// A terminal's connection. While idle it holds its session and socket, and no buffers.
 #[derive(Debug)]
 pub(crate) struct Connection<T> {
-    /// Never given twice: tells this connection from a later one in the same slot.
+    /// A unique number, which distinguishes this connection from others that use the same slot.
     pub(super) serial: u64,
     pub(super) socket: T,
     pub(super) session: Session<Outgoing>,
     pub(super) epoch: Option<Epoch>,
-    /// What the leader knows it by (`Bind::bind_no`), once it is bound.
+    /// The connection's `Bind::bind_no`, once it is bound.
     pub(super) bind_no: u64,
-    /// Kept here too: the last receipts are told when the session has ended.
+    /// A copy of the session's terminal number, for the receipts that are sent after the session has closed.
     pub(super) no: Option<TerminalNo>,
-    /// Bytes received and not decoded: part of a packet, or what must wait for an answer. Never empty.
+    /// Bytes received but not decoded: an incomplete packet, or packets that have to wait. Never an empty buffer.
     pub(super) unread: Option<Box<BytesMut>>,
     pub(super) out: OutBuffer,
-    /// From the first PUBLISH on, where there are limits, or from the first large packet on.
+    /// The rate limit state. Allocated at the first rate-limited PUBLISH or the first large packet.
     pub(super) meter: Option<Box<Meter>>,
-    /// In the count of terminals connected.
+    /// Whether the connection is included in `Stats::connected`.
     pub(super) counted: bool,
-    /// The socket took less than there was: it is waited for until it takes more.
+    /// Whether writing waits until the socket is reported writable.
     pub(super) blocked: bool,
-    /// The last write left output behind.
+    /// Whether the last write left output unwritten.
     pub(super) is_behind: bool,
-    /// Up to when its output has moved fast enough.
+    /// The time up to which the output has been written at the minimum rate or faster.
     pub(super) progress_ms: EdgeMs,
-    /// Packets in `unread` wait until there is less output.
+    /// Whether packets in `unread` wait for the output to shrink.
     pub(super) is_paused_by_output: bool,
-    /// A tick has found the connection stalled, and it has not been read in turn since.
+    /// Whether a tick has found the connection stalled since its last regular read.
     pub(super) has_stalled_long: bool,
-    /// It is about to be closed, and is read so many more times, whatever its rate and output.
+    /// The number of reads left before the connection is closed. They ignore the rate limit and a full output.
     pub(super) last_reads: Option<u8>,
     pub(super) published: Published,
-    /// The terminal hears nothing any more: nothing is written, and the connection ends when everything it said is read.
+    /// Whether a write has failed. Nothing more is written, and the connection ends once its input has been read.
     pub(super) write_failed: bool,
-    /// Its CONNECT has waited through the loss of a link.
+    /// Whether a link was lost while the CONNECT waited for its response.
     pub(super) outlived_link: bool,
-    /// The leader of this link has assigned the terminal a push of a share.
+    /// Whether the current leader has assigned the terminal a push of a shared subscription.
     pub(super) has_had_shared: bool,
-    /// Has output that no write was tried for yet; then it is listed in [`Shard::dirty`].
+    /// Whether there is new output to write. If so, the slot is in [`Shard::dirty`].
     pub(super) dirty: bool,
-    /// The session is over; what was said is still being written, until this time.
+    /// The deadline for writing the remaining output, once the session has closed.
     pub(super) closing_until_ms: Option<EdgeMs>,
-    /// The wheel looks at it no later than this.
+    /// The time of the connection's earliest timer.
     pub(super) armed_ms: EdgeMs,
 }
 
@@ -61,15 +61,13 @@ pub(super) enum Ready {
 }
 
 impl<T: Transport> Connection<T> {
-    /// Whether bytes may be taken from the socket. Not while packets have to wait for the leader or because the terminal
-    /// publishes too fast, nor while so many answers are unread that more would only pile up: then TCP slows the
-    /// terminal down. A closing connection is read, and what comes is dropped, to see the end.
+    /// Returns whether the socket should be read. While packets wait for the leader, the rate limit or a full output,
+    /// it is not, so TCP flow control slows the terminal down. A closing connection is read only to detect its end.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
     }
 
-    /// Whether the next packet may be taken.
     pub(super) fn may_decode(&self) -> bool {
         let is_paused = self.paused_until_ms().is_some() || self.is_output_full();
         self.closing_until_ms.is_none()
@@ -82,12 +80,12 @@ impl<T: Transport> Connection<T> {
         self.out.tail_len() >= OUT_PAUSE
     }
 
-    /// Whether a live connection is not read from.
+    /// Returns whether the session is live but decoding is paused.
     pub(super) fn is_stalled(&self) -> bool {
         !self.may_decode() && self.session.is_live()
     }
 
-    /// Returns whether acknowledgements may have arrived behind packets that have been waiting for long.
+    /// Returns whether acknowledgements may have arrived behind packets that were already waiting at a tick.
     pub(super) fn may_have_acknowledged(&self) -> bool {
         self.has_stalled_long
             && self.is_stalled()
@@ -96,13 +94,13 @@ impl<T: Transport> Connection<T> {
             && self.session.in_flight().next().is_some()
     }
 
-    /// It published too fast, or its large packet waits for memory, and it is not read from until then.
+    /// Returns the end of a pause in reading, imposed by the rate limit or because a large packet waits for memory.
     pub(super) fn paused_until_ms(&self) -> Option<EdgeMs> {
         self.meter.as_ref().and_then(|meter| meter.paused_until_ms())
     }
 
-    /// When the wheel has to look at it. While it is not read from, its silence is not the terminal's: the session's own
-    /// deadlines wait for the end of the pause.
+    /// Returns when the connection's timer must fire. The session's deadlines are ignored during a pause in reading,
+    /// because the terminal is not to blame for that silence.
     pub(super) fn deadline(&self) -> Option<EdgeMs> {
         self.closing_until_ms.or_else(|| self.paused_until_ms()).or_else(|| {
             let of_session = self.session.deadline();
@@ -122,7 +120,7 @@ impl<T: Transport> Connection<T> {
         !self.write_failed && (self.blocked || self.socket.wants_write())
     }
 
-    /// Returns what the connection wants and its socket is ready for.
+    /// Returns an operation that the connection needs and its socket is ready for. Writing comes first.
     pub(super) fn readiness(&self) -> Option<Ready> {
         if self.wants_write() && self.socket.is_writable() {
             return Some(Ready::Write);

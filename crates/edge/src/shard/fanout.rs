@@ -16,12 +16,12 @@ use crate::{
     timing::Stamp,
 };
 
-/// For this many terminals a shard copies a message, so that the cores do not contend for its reference count.
+/// A shard copies a message with at least this many targets, so that the cores do not contend for its reference count.
 const OWN_COPY_FROM: u64 = 16;
 
 impl<T: Transport> Shard<T> {
-    /// Takes a delivery, if it is of the present link and the lease still holds: it may have waited in the inbox while
-    /// the process was stopped.
+    /// Handles a delivery if it belongs to the current link and the lease still holds. The delivery may have waited in
+    /// the inbox while the process was paused.
     pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
         if link != self.linked.no {
             // Otherwise a later link is live, and its Resume has covered the delivery.
@@ -33,7 +33,7 @@ impl<T: Transport> Shard<T> {
         if !self.linked.shared.has_lease(self.now_ms) {
             self.deliver_series();
             self.discard(&delivery);
-            // From here on nothing of this link is taken: what is dropped now comes again, in order, after Resume.
+            // Discard all further deliveries of this link. The leader resends them, in order, after Resume.
             self.linked.no = LinkNo::default();
             return self.tell_hub(ToHub::LeaseMissed(link));
         }
@@ -56,7 +56,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Tells the sessions that lose a delivery. QoS 0 messages need no lease, and would otherwise overtake its pushes.
+    /// Notifies the sessions that miss a delivery. QoS 0 messages need no lease, and would otherwise overtake it.
     #[cold]
     fn discard(&mut self, delivery: &ShardDelivery) {
         match delivery {
@@ -67,7 +67,7 @@ impl<T: Transport> Shard<T> {
                 parts.iter().filter_map(|(part, _)| part.target).for_each(|no| self.miss_pushes(no));
             }
             ShardDelivery::Owed { no, .. } => self.miss_pushes(*no),
-            // These bring nothing that a QoS 0 message has to follow.
+            // QoS 0 messages need not be ordered after these.
             ShardDelivery::Withdraw(..)
             | ShardDelivery::Shared(..)
             | ShardDelivery::SharedBundle(_)
@@ -168,7 +168,7 @@ impl<T: Transport> Shard<T> {
         let Some(slot) = self.linked.slot_of(no) else { return };
         let current = self.connections.get(slot as usize).and_then(|connection| connection.epoch);
         if current != Some(epoch) {
-            return; // asked for by an earlier connection
+            return; // The page was requested by an earlier connection.
         }
         for owed in pushes.iter().filter(|owed| owed.message.is_none()) {
             self.await_payload(owed.head.id(), slot);
@@ -184,7 +184,7 @@ impl<T: Transport> Shard<T> {
         self.with_session(slot, |session, at, out| session.handle_owed(at, queued, live, out));
     }
 
-    /// As after a page that is not the last, and brings nothing.
+    /// Makes the session pull, by passing it an empty page that is not the last.
     fn fall_behind(&mut self, no: TerminalNo) {
         if let Some(slot) = self.linked.slot_of(no) {
             self.with_session(slot, |session, at, out| session.handle_owed(at, [], false, out));
@@ -205,7 +205,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// The session returns the push if it cannot take it.
+    /// Delivers a push of a shared subscription. The session returns the push to the leader if it cannot take it.
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
         let Some(slot) = self.linked.slot_of(member) else {
             let Some(shared) = queued.shared else { return };
@@ -216,7 +216,7 @@ impl<T: Transport> Shard<T> {
             self.await_payload(queued.head.id(), slot);
         }
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
-        // Otherwise the leader would learn only from the first acknowledgement that a slow member holds too much.
+        // Report a low Receive Maximum now. Otherwise the leader would learn it only from the first acknowledgement.
         if let Some(connection) = self.connections.get_mut(slot as usize)
             && !std::mem::replace(&mut connection.has_had_shared, true)
             && let Some(most) =

@@ -16,7 +16,7 @@ use super::{nonblocking::Nonblocking, stream::Stream};
 
 pub(super) struct HttpStream<'a> {
     pub(super) stream: Stream<Nonblocking<'a>>,
-    /// What was received and not yet passed on.
+    /// The bytes that were received but not yet passed to the server.
     pub(super) unread: BytesMut,
 }
 

@@ -15,11 +15,10 @@ use crate::{
     },
 };
 
-/// Whether the shard goes on.
+/// What the shard's driver must do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
     Continue,
-    /// Take no more connections.
     StopListening,
     Stop,
 }
@@ -75,7 +74,7 @@ impl<T: Transport> Shard<T> {
             }
             ToShard::Close(conn, cause) => {
                 if self.connection(conn.slot, conn.serial).is_some() {
-                    // Not after a revocation or deletion, which must stop the messages before the DISCONNECT too.
+                    // Not for a revocation or deletion, which must also stop the messages before the DISCONNECT.
                     if cause == CloseCause::Unbound(UnbindReason::Kicked) {
                         self.handle_waiting_disconnect(conn.slot);
                     }
@@ -106,7 +105,7 @@ impl<T: Transport> Shard<T> {
         Flow::Continue
     }
 
-    // ------------------------------------------------------------ answers
+    // ------------------------------------------------------------ responses
 
     fn bound(&mut self, conn: ConnId, result: Result<Box<BoundPart>, RefuseReason>) {
         let packet_len_max = self.linked.shared.packet_len_max();
@@ -235,7 +234,7 @@ impl<T: Transport> Shard<T> {
                 self.with_session(conn.slot, |session, at, out| {
                     session.handle_published(at, request, result, out)
                 });
-                // The packets that waited may have had messages for this shard.
+                // Handling the packets that waited may have added QoS 0 messages to the burst.
                 self.show_burst();
             }
             if self.connection(conn.slot, conn.serial).is_some() {
@@ -316,7 +315,7 @@ impl<T: Transport> Shard<T> {
             self.with_session(slot, |session, _, out| session.close(cause, out));
         }
         self.linked.forget_waiting();
-        // In order behind the news of every connection's end.
+        // This follows the `Closed` message of every connection.
         self.tell_hub(ToHub::AllClosed);
     }
 
@@ -324,7 +323,7 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             let Some(grant) = self.connections[slot as usize].session.grant() else { continue };
             let named = terminal.as_ref().is_none_or(|terminal| *terminal == grant.terminal);
-            // Anonymous clients have no credential that could be void.
+            // Anonymous clients have no credential to revoke.
             let void = grant.credential_issued_at != 0 && grant.credential_issued_at <= issued_until;
             if grant.app == app && named && void {
                 self.with_session(slot, |session, _, out| {

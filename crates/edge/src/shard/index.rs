@@ -7,22 +7,21 @@ use fabric_core::{mqtt::Matching, subscriptions::FilterTree};
 
 use crate::{interest::Interest, messages::ToHub};
 
-/// Subscriptions by filter. Tells the hub and the other shards of a filter's first subscriber and of its last.
+/// Subscriptions by filter. Notifies the hub and the other shards when a filter becomes used or unused.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     apps: HashMap<AppId, FilterTree<Subscribers>>,
     interest: Arc<Interest>,
     subscriptions: u64,
-    /// How many of them are best-effort.
     best_effort: u64,
 }
 
-/// Slots of connections. One is there twice only while two of its SUBSCRIBE packets with this filter are being committed.
+/// The slots of a filter's subscribers. A slot appears twice only while two of its SUBSCRIBEs are being committed.
 #[derive(Debug, Default)]
 enum Subscribers {
     #[default]
     None,
-    /// Most filters are the own topic of one terminal, which takes no allocation.
+    /// Avoids an allocation in the common case of a topic that belongs to one terminal.
     One { slot: u32, best_effort: bool },
     /// The replicated subscriptions, and the best-effort ones, which only this edge keeps.
     Many(Box<[Vec<u32>; 2]>),
@@ -33,7 +32,7 @@ impl Index {
         Self { interest, ..Self::default() }
     }
 
-    /// A connection has a subscription now.
+    /// Adds a subscription. If it is the first of its filter, appends `FilterAdded` to `news`.
     pub(crate) fn add(
         &mut self,
         app: AppId,
@@ -59,7 +58,7 @@ impl Index {
         }
     }
 
-    /// The reverse.
+    /// Removes a subscription. If it was the last of its filter, appends `FilterRemoved` to `news`.
     pub(crate) fn remove(
         &mut self,
         app: AppId,
@@ -92,7 +91,6 @@ impl Index {
         }
     }
 
-    /// Subscriptions of all connections.
     pub(crate) fn subscriptions(&self) -> u64 {
         self.subscriptions
     }

@@ -10,11 +10,11 @@ use fabric_core::mqtt::{Packet, Reason, credit};
 use super::{OUT_PAUSE, READ_LEN, Shard, Transport, connection::Ready, out_buffer::Written};
 use crate::{clock::Now, codec};
 
-/// Connections that are read from before sockets are written.
+/// The maximum number of connections that are read before sockets are written.
 const SERVED_TOGETHER_MAX: usize = 64;
-/// Reads from one socket in a row before others get their turn.
+/// The maximum number of consecutive reads from one socket, so that other connections get their turn.
 const READS_MAX: usize = 4;
-/// Rounds of writing what sessions hand out because there was room again.
+/// The maximum number of write rounds per batch. Each write makes room, which a session may fill again.
 const ROUNDS_MAX: usize = 8;
 
 impl<T: Transport> Shard<T> {
@@ -33,8 +33,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads and writes the connections in `slots` as far as their sockets are ready. What all of them bring for one
-    /// terminal leaves in one write, and what for another shard in one message.
+    /// Reads and writes the connections in `slots` as far as their sockets are ready. The resulting output is sent in
+    /// one write per terminal, and in one message per shard.
     pub(super) fn serve(&mut self, now: Now, slots: &[u32]) {
         self.begin(now);
         for slot in slots {
@@ -80,13 +80,13 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads once and handles what came; says whether there may be more.
+    /// Reads once and handles the complete packets. Returns whether the socket may have more.
     pub(super) fn read_once(&mut self, slot: u32, serial: u64) -> bool {
         let mut shared = std::mem::take(&mut self.read_buffer);
         let now_ms = self.now_ms;
         let Some(connection) = self.connection(slot, serial) else { return false };
         connection.has_stalled_long = false;
-        // A packet that began in an earlier read goes on in the connection's own buffer.
+        // A packet that began in an earlier read continues in the connection's own buffer.
         let own = connection.unread.is_some();
         let mut buffer =
             connection.unread.take().map_or_else(|| std::mem::take(&mut shared), |unread| *unread);
@@ -120,7 +120,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Decodes and handles what is complete; the rest is kept with the connection.
+    /// Decodes and handles as many packets as possible, and keeps the remaining bytes in `unread`.
     fn handle_bytes(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) {
         while self.decode_one(slot, serial, buffer) {}
         let Some(connection) = self.connection(slot, serial) else { return };
@@ -129,14 +129,14 @@ impl<T: Transport> Shard<T> {
         }
         if !buffer.is_empty() {
             connection.is_paused_by_output |= connection.is_output_full();
-            // Of a large packet the buffer is taken as it is; of a small one a copy, so that the shared one stays.
+            // Move a large remainder with its buffer. Copy a small one, so that the shard's buffer can be reused.
             connection.unread = Some(Box::new(if buffer.len() > READ_LEN / 4 {
                 std::mem::take(buffer)
             } else {
                 BytesMut::from(&buffer[..])
             }));
         }
-        // A packet that is put off causes no action, which would have set the timer.
+        // A deferred packet causes no action, so `perform` has not set the timer.
         if connection.is_stalled() {
             self.arm(slot);
         }
@@ -175,7 +175,7 @@ impl<T: Transport> Shard<T> {
                     self.prepare_subscribe(slot);
                 }
                 if is_answered {
-                    // The answer comes behind what was published before.
+                    // The response must follow the QoS 0 messages that were published before this packet.
                     self.show_burst();
                     self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
                 } else {
@@ -226,14 +226,14 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// An answer came: packets that had to wait for it go on.
+    /// Resumes decoding and reading after a pause, if the connection may continue.
     pub(super) fn read_on(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.may_decode() {
             connection.is_paused_by_output |= connection.is_output_full();
             return;
         }
-        // The socket was not waited for meanwhile.
+        // The socket may have become readable during the pause.
         self.ready.push(slot);
         if let Some(mut unread) = connection.unread.take() {
             let serial = connection.serial;
@@ -241,9 +241,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Who waits for its CONNACK is not read from: it may have closed its own direction, and still listen. But who waits for the
-    /// next leader may have given up: bound in its absence, it would throw out the connection it has made since, and its will
-    /// would come twice.
+    /// Checks whether a terminal whose CONNECT has outlived a link has closed its connection. If the next leader bound
+    /// that connection, it would take over the terminal's newer one, and the will would be published twice. Other
+    /// connections are not read before CONNACK, because a terminal may half-close and still be reading.
     pub(super) fn notice_hang_up(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_binding())
         else {
@@ -273,7 +273,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Ends a batch of work: each socket that got something is written once.
+    /// Ends a batch of work, and writes each socket that has new output.
     pub(super) fn finish(&mut self) {
         self.show_last_burst();
         for _ in 0..ROUNDS_MAX {
@@ -284,7 +284,7 @@ impl<T: Transport> Shard<T> {
                 self.write(slot);
             }
         }
-        // Whoever still has output after so many rounds goes on in the next batch.
+        // Connections that still have output continue in the next batch.
         for slot in std::mem::take(&mut self.dirty) {
             if let Some(connection) = self.connections.get_mut(slot as usize) {
                 connection.dirty = false;
@@ -296,7 +296,7 @@ impl<T: Transport> Shard<T> {
         self.counters.tell();
     }
 
-    /// Writes what waits for a terminal, if there is anything new.
+    /// Writes a connection's output, if it is dirty.
     pub(super) fn write(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !std::mem::take(&mut connection.dirty) {
@@ -320,7 +320,7 @@ impl<T: Transport> Shard<T> {
             Ok((written, count)) => self.written(slot, written, count),
             Err(error) => {
                 tracing::debug!("cannot write to a connection: {error}");
-                // What the terminal said before it went is still there to be read, DISCONNECT perhaps: reading ends it.
+                // Unread input may include a DISCONNECT, so the connection stays until reading reaches its end.
                 connection.write_failed = true;
                 connection.out.free(&mut self.pool);
                 self.ready.push(slot);
@@ -333,7 +333,7 @@ impl<T: Transport> Shard<T> {
         self.stats.bytes_sent += count as u64;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.is_behind {
-            // The socket was full, so the terminal has read as much.
+            // The socket was full, so the terminal has read at least this many bytes.
             connection.session.handle_progress(self.now_ms, count);
             connection.progress_ms = credit(connection.progress_ms, self.now_ms, count);
         } else {
@@ -344,7 +344,7 @@ impl<T: Transport> Shard<T> {
         let had_paused = connection.out.len() + count >= OUT_PAUSE && !connection.is_output_full();
         self.wrote(slot);
         if had_paused && self.connections.get(slot as usize).is_some() {
-            // Packets that were read before may wait.
+            // Packets in `unread` may have been waiting for the output to shrink.
             self.ready.push(slot);
         }
     }
@@ -352,7 +352,7 @@ impl<T: Transport> Shard<T> {
     fn wrote(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.wants_write() {
-            // The socket is waited for from here on.
+            // `serve_one` retries the write once the socket is writable.
             return self.ready.push(slot);
         }
         if connection.closing_until_ms.is_some() {
@@ -364,8 +364,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Everything is written. Our direction is ended, and the terminal is given a moment to read it: closing a socket
-    /// with unread input would throw away what it has not read yet.
+    /// Shuts down writing once a closing connection's output is written. The socket stays open until the deadline,
+    /// because closing it with unread input would reset it and discard data that the terminal has not read yet.
     fn said_good_bye(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
@@ -379,7 +379,7 @@ impl<T: Transport> Shard<T> {
 
     // ------------------------------------------------------------ time
 
-    /// Looks at the connections whose time may have come.
+    /// Handles the connections whose timers have fired.
     pub(crate) fn tick(&mut self, now: Now) {
         self.begin(now);
         self.rule_some();
@@ -388,7 +388,7 @@ impl<T: Transport> Shard<T> {
             let now_ms = self.now_ms;
             let Some(connection) = self.connections.get_mut(slot as usize) else { continue };
             if connection.armed_ms > now_ms {
-                continue; // from before it was last armed, or of an earlier connection: another look is coming
+                continue; // A stale timer: the connection in this slot has a later one.
             }
             connection.armed_ms = EdgeMs::NEVER;
             if connection.closing_until_ms.is_some_and(|until_ms| until_ms <= now_ms) {

@@ -1,8 +1,8 @@
 //! Enforces the limits on the size of packets.
 //!
-//! A packet beyond the default size is read only once the edge's [budget](crate::large_budget) has room for all of it, so
-//! partly read packets never wait for each other. Until then its connection is paused, and asks again at each tick. A
-//! packet that has its room must keep arriving, because others may be waiting.
+//! A packet beyond the default size is read only once the edge's [budget](crate::large_budget) has room for all of it,
+//! so partly read packets never wait for each other. Until then its connection is paused, and retries at each tick.
+//! Once a packet has its reservation it must keep arriving, because others may be waiting.
 
 use cluster_proto::limits::MQTT_PACKET_LEN_DEFAULT;
 use fabric_core::mqtt::{CloseCause, Reason};
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl<T: Transport> Shard<T> {
-    /// `bytes` begin with a packet that the decoder has refused for its size.
+    /// Logs that the decoder has refused the packet at the start of `bytes` as too large.
     #[cold]
     pub(super) fn report_too_large(&mut self, slot: u32, bytes: &[u8]) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
@@ -26,7 +26,7 @@ impl<T: Transport> Shard<T> {
         self.notices.too_large(self.now_ms, connection.session.grant(), connection.socket.peer(), packet);
     }
 
-    /// `bytes` begin with a packet that is within the limit, but not complete.
+    /// Reserves memory if the incomplete packet in `bytes` is large. Pauses the connection if the budget is exhausted.
     pub(super) fn await_rest(&mut self, slot: u32, bytes: &[u8]) {
         let Some(len) = announced_len(bytes).filter(|len| *len > MQTT_PACKET_LEN_DEFAULT) else { return };
         let (rates, now_ms) = (self.rates, self.now_ms);
@@ -46,7 +46,7 @@ impl<T: Transport> Shard<T> {
         self.arm(slot);
     }
 
-    /// A PUBLISH of `len` bytes is complete. Its payload is charged anew if it has to wait for the leader.
+    /// Frees the reservation of a complete PUBLISH. Its payload is charged again if it waits for the leader.
     #[inline]
     pub(super) fn end_arrival(&mut self, slot: u32, len: usize) {
         if len > MQTT_PACKET_LEN_DEFAULT

@@ -1,5 +1,5 @@
-//! Reads the last packets of a connection that is taken over, kicked or redirected, because they may end in a DISCONNECT that
-//! discards its will.
+//! Reads the last packets of a connection that is taken over, kicked or redirected, because they may end in a
+//! DISCONNECT that discards its will.
 
 use cluster_proto::link::UnbindReason;
 use fabric_core::mqtt::CloseCause;
@@ -9,12 +9,12 @@ use super::{
     stalled::{DISCONNECT, packet_len},
 };
 
-/// Reads of a connection that is taken over: more than the buffers of a socket hold.
+/// The maximum number of reads after a takeover, which is more than enough to empty a socket's buffers.
 const LAST_READS_MAX: u8 = u8::MAX;
 
 impl<T: Transport> Shard<T> {
-    /// Handles the waiting packets of a connection that is about to be kicked or redirected, if a DISCONNECT is among them.
-    /// A terminal that has sent none repeats its unanswered messages, so handling those would only duplicate them.
+    /// Handles the waiting packets before a kick or redirect, if they include a DISCONNECT. Without one, the terminal
+    /// resends its unacknowledged messages, so handling them would duplicate them.
     pub(super) fn handle_waiting_disconnect(&mut self, slot: u32) {
         let is_live = self.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
         if !is_live || self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
@@ -39,8 +39,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads a connection that was taken over once per call, so that other connections get their turn, and closes it when
-    /// no more bytes have arrived.
+    /// Reads once from a connection that was taken over, so that other connections get their turn. Closes it if no more
+    /// bytes have arrived.
     pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let left =

@@ -5,11 +5,11 @@ use fabric_core::mqtt::CloseCause;
 use super::{Shard, Transport};
 use crate::messages::Leave;
 
-/// So many terminals are looked at for each that is to leave.
+/// The number of candidates that are considered for each terminal to disconnect.
 const CHOICE: usize = 4;
 
 impl<T: Transport> Shard<T> {
-    /// Those go first to which no push is on its way: they get nothing twice, and wait for nothing.
+    /// Disconnects up to `count` terminals. Prefers those without a push in flight, which suffer no duplicate or delay.
     pub(super) fn send_some_away(&mut self, count: usize, leave: Leave) {
         let mut slots = self.next_live(count * CHOICE);
         slots
@@ -26,7 +26,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A terminal is told where else to go. Not to another kind of listener: what came over TLS would leave in clear.
+    /// Redirects a terminal to another edge's listener of the same kind, so that TLS is never replaced by plaintext.
     pub(super) fn send_away(&mut self, slot: u32) {
         self.handle_waiting_disconnect(slot);
         let kind = self.connections.get(slot as usize).map(|connection| connection.socket.kind());
@@ -38,7 +38,7 @@ impl<T: Transport> Shard<T> {
         self.with_session(slot, |session, _, out| session.redirect(cause, peer.as_deref(), out));
     }
 
-    /// At most so many terminals with CONNACK, from where it looked last.
+    /// Returns the slots of up to `most` live sessions, starting where the previous call stopped.
     fn next_live(&mut self, most: usize) -> Vec<u32> {
         let from = self.next_to_leave;
         let end = self.connections.capacity();

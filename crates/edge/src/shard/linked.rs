@@ -12,7 +12,7 @@ use crate::{
 /// Terminal numbers and push ids are valid only together with their link.
 #[derive(Debug)]
 pub(super) struct Linked {
-    /// Deliveries of any other link are discarded.
+    /// The current link. Deliveries of any other link are discarded.
     pub(super) no: LinkNo,
     pub(super) shared: Arc<SharedLink>,
     /// The slot of each terminal's connection.
@@ -26,9 +26,9 @@ pub(super) struct Linked {
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     pub(super) connections: Vec<(u32, u64)>,
-    /// Set if best-effort subscribers get the push too, until this time.
+    /// The push's expiry, if best-effort subscribers get it too.
     pub(super) best_effort: Option<EdgeMs>,
-    /// The terminals that get the push with status instead.
+    /// The terminals that get the push with status, and so get no best-effort copy.
     pub(super) targets: TerminalSet,
     /// The best-effort subscribers that are in their quiet hours.
     pub(super) muted: Option<Arc<TerminalSet>>,

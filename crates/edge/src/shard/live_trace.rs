@@ -13,12 +13,12 @@ use net::live_trace::{About, Target};
 use super::{Shard, Transport};
 use crate::{codec::Outgoing, messages::Attribution};
 
-/// Characters of a topic or a filter that are told.
+/// The maximum number of characters of a topic or filter in an event.
 const TEXT_LEN_MAX: usize = 256;
-/// Filters of one packet that are told.
+/// The maximum number of one packet's filters in an event.
 const FILTERS_MAX: usize = 8;
 
-/// Who the last CONNECT says it is: until it is let in, its session does not know.
+/// The identity that the last traced CONNECT claims. Its session has no identity until it is authenticated.
 #[derive(Debug)]
 pub(super) struct Claimed {
     serial: u64,
@@ -26,25 +26,25 @@ pub(super) struct Claimed {
     terminal: TerminalId,
 }
 
-/// A CONNECT that is not shown until the login steps have said which app it belongs to.
+/// A CONNECT whose event waits until the login steps have determined its app.
 #[derive(Debug)]
 pub(super) struct HeldConnect {
     serial: u64,
-    /// The address, and what the CONNECT asks for.
+    /// A description of the peer's address and the CONNECT's options.
     summary: String,
-    /// What its password is worth as a credential of this cluster.
+    /// A description of the password, checked as a credential of this cluster.
     credential: String,
-    /// By its client id or certificate.
+    /// The terminal that the client id, credential or certificate names.
     terminal: Option<TerminalId>,
-    /// The traced app that its user name names.
+    /// The traced app whose name equals the user name.
     named_app: Option<AppId>,
 }
 
-/// Stands for the credential in the `connect` event of a login that a step has judged.
+/// Replaces the description of the credential in the `connect` event, if a login step has checked the password.
 const BY_STEP: &str = "checked by a login step";
 
 impl<T: Transport> Shard<T> {
-    /// A packet came, and its session is about to get it.
+    /// Traces a received packet, before its session handles it.
     #[cold]
     pub(super) fn trace_packet(&mut self, slot: u32, packet: &Packet) {
         if let Packet::Connect(connect) = packet {
@@ -75,7 +75,7 @@ impl<T: Transport> Shard<T> {
             Packet::PingReq => tell("ping", &String::new),
             Packet::Auth(_) => tell("auth", &|| "the terminal sent a new credential".to_owned()),
             Packet::Disconnect(disconnect) => tell("disconnect", &|| format!("{:?}", disconnect.reason)),
-            // Acknowledgements are told with their pushes, as receipts.
+            // Acknowledgements are traced as the receipts of their pushes.
             _ => {}
         }
     }
@@ -87,10 +87,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A session has asked for these.
     #[cold]
     pub(super) fn trace_actions(&mut self, slot: u32, actions: &[Action<Outgoing>]) {
-        // No step has claimed this connection, so only its user name can say whose it is.
+        // No login step has identified this connection, so only its user name can determine the app.
         if actions.iter().any(|action| matches!(action, Action::Close(_)))
             && let Some(held) = self.take_held(slot)
             && let (Some(app), Some(terminal)) = (held.named_app, held.terminal.clone())
@@ -130,7 +129,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A QoS 0 message is written.
+    /// Traces the delivery of a QoS 0 message.
     #[cold]
     pub(super) fn trace_shown(&self, slot: u32, delivery: &Delivery<&Outgoing>) {
         if let Some(about) = self.about(slot) {
@@ -138,7 +137,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// QoS 0 messages found no room on its connection.
+    /// Traces QoS 0 messages that were dropped because the connection's output was full.
     #[cold]
     pub(super) fn trace_too_slow(&self, slot: u32, dropped: u64) {
         if let Some(about) = self.about(slot) {
@@ -165,8 +164,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A CONNECT is of the app of its credential, if the cluster has signed that, expired or not. Otherwise the login
-    /// steps decide, and where there are none, its user name does.
+    /// Traces a CONNECT under the app of its credential if the cluster has signed that, even if it has expired.
+    /// Otherwise the login steps determine the app or, if there are none, the user name does.
     fn trace_connect(&mut self, slot: u32, connect: &Connect) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let socket = &connection.socket;
@@ -174,7 +173,7 @@ impl<T: Transport> Shard<T> {
         let has_steps = !logins.is_told()
             || logins.policy().chain.asks(socket.kind(), &connect.client_id)
             || (connect.client_id.is_empty() && logins.policy().chain.ids().next().is_some());
-        // A step may take the terminal from a claim.
+        // A login step may take the terminal id from a token's claim instead of the client id.
         let may_be =
             |id: &TerminalId| has_steps || connect.client_id.is_empty() || id.as_str() == connect.client_id;
         let mut subjects = self.shared.live_traces.subjects();
@@ -221,7 +220,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// The login steps have answered a CONNECT.
+    /// Traces the result of the login steps for a CONNECT.
     #[cold]
     pub(super) fn trace_decided(
         &mut self,
@@ -244,7 +243,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A CONNECT is accepted. If it is still held, no step knew the device.
+    /// Traces an accepted CONNECT that is still held, because no login step has identified the terminal.
     #[cold]
     pub(super) fn trace_granted(&mut self, slot: u32, grant: &Grant) {
         if let Some(held) = self.take_held(slot) {
@@ -252,8 +251,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Each app learns the reason of its own step. The address and the will are shown only if the device can be no other
-    /// app's: a step has judged its password, and no step of another app has refused it too.
+    /// Traces each step's refusal under that step's app. The address and the will are included only if the device
+    /// cannot belong to another app: a step has checked its password, and no step of another app has refused it too.
     fn show_refusals(&self, held: &HeldConnect, refusals: &[StepRefusal], code: Reason) {
         let is_one_app = refusals.windows(2).all(|pair| pair[0].app == pair[1].app);
         for (index, refusal) in refusals.iter().enumerate() {
@@ -338,13 +337,13 @@ fn why_closed(cause: CloseCause) -> String {
     .to_owned()
 }
 
-/// The first few, and how many more.
+/// Joins the first `FILTERS_MAX` items, followed by the number of omitted ones.
 fn some(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len().checked_sub(FILTERS_MAX).filter(|more| *more > 0).map(|more| format!("{more} more"));
     all.take(FILTERS_MAX).chain(more).collect::<Vec<_>>().join(", ")
 }
 
-/// What a terminal has named: in quotes, with nothing in it that commands a screen.
+/// Shortens and quotes text from a terminal, and escapes its control characters.
 fn quoted(text: &str) -> String {
     format!("{:?}", shortened(text))
 }

@@ -43,7 +43,7 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn metadata_fetched(&mut self, wave: PushId, metadata: Option<&PushMetadata>) {
         let recall = metadata.filter(|it| it.is_recalled).map(|it| Recall { id: it.id, wave });
-        // A pulled push has no stamp, so that it does not count towards the latency.
+        // One copy with a stamp and one without: a pulled push has none, so that its latency is not measured.
         let mut copies: [Option<Outgoing>; 2] = [None, None];
         let mut describe = |plain: &Outgoing| {
             let copy = || described_copy(plain, wave, metadata);

@@ -7,18 +7,18 @@ use fabric_core::token_bucket::{Rate, TokenBucket};
 use super::{Shard, Transport};
 use crate::{Limits, large_budget::Arriving, log_limiter::Limit};
 
-/// Seconds of its rate that a terminal may publish at once. Two, because pauses are as coarse as the wheel: a burst of
-/// one would be used up in the middle of a second, and the rest of it lost.
+/// The bucket size, in seconds of the rate. Pauses end only at a tick, once a second, so a bucket of one second could
+/// fill up before the tick, and the terminal would lose part of its rate.
 const BURST_S: u64 = 2;
 
-/// The limits of every connection of an edge.
+/// The rate limits, which apply to each connection separately.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rates {
     publishes: Option<Rate>,
     bytes: Option<Rate>,
 }
 
-/// What one connection has used of them.
+/// The token buckets of one connection.
 #[derive(Debug)]
 pub(super) struct Meter {
     publishes: Option<TokenBucket>,
@@ -58,12 +58,12 @@ impl Meter {
         self.paused_until_ms = Some(until_ms);
     }
 
-    /// Whether a pause is over now.
+    /// Ends the pause if it is due, and returns whether it did.
     pub(super) fn end_pause(&mut self, now_ms: EdgeMs) -> bool {
         self.paused_until_ms.take_if(|until_ms| *until_ms <= now_ms).is_some()
     }
 
-    /// A PUBLISH of `len` bytes was taken; the limit it went over, if the connection pauses now.
+    /// Counts a PUBLISH of `len` bytes. If that exceeds a limit, starts a pause and returns the limit.
     fn published(&mut self, rates: &Rates, now_ms: EdgeMs, len: usize) -> Option<Limit> {
         let publishes = take(&mut self.publishes, rates.publishes, now_ms, 1);
         let bytes = take(&mut self.bytes, rates.bytes, now_ms, len as u64);
@@ -76,7 +76,7 @@ impl Meter {
     }
 }
 
-/// Answers how long to wait afterwards.
+/// Takes `count` tokens, and returns how many milliseconds the connection must then wait.
 fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs, count: u64) -> u64 {
     let Some(rate) = rate else { return 0 };
     // The limit may be newer than the connection's meter.

@@ -1,8 +1,8 @@
 //! A shard: the state machine for a set of connections, with their sessions and subscriptions.
 //!
-//! [`Shard`] takes the time as an argument, reaches terminals only through a [`Transport`], and gathers its messages for
-//! the hub and the other shards in batches. [`run`] drives it on a thread of its own, so it needs no locks.
-//! [`crate::stepped`] drives it one step at a time.
+//! [`Shard`] takes the time as an argument, reaches terminals only through a [`Transport`], and batches its messages
+//! for the hub and the other shards. [`run`] drives it on a thread of its own, so it needs no locks. [`crate::stepped`]
+//! drives it one step at a time.
 //!
 //! - [`connection`]: the state of one terminal's connection, which is kept in [`slots`].
 //! - [`ready`]: the list of connections whose socket is ready.
@@ -15,8 +15,8 @@
 //! - [`admit`]: authenticates and authorises connections.
 //! - [`settings`]: follows changes of the limits and of the rules for client certificates.
 //! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`], a [`series`] at once.
-//! - [`metadata`] and [`recalls`]: serve the terminals that ask for them.
-//! - [`transients`]: shows QoS 0 messages, each [`burst`] at once, to [`subscriptions`] and [`siblings`].
+//! - [`metadata`] and [`recalls`]: deliver push metadata and recall notices to the terminals that request them.
+//! - [`transients`]: delivers QoS 0 messages, a [`burst`] at a time, to [`subscriptions`] and [`siblings`].
 //! - [`inbox`]: handles messages from the hub and from other shards.
 //! - [`leaving`]: chooses the terminals to redirect or disconnect.
 //! - [`meter`]: rate limits publishing.
@@ -26,7 +26,7 @@
 //! - [`run`]: the thread and its event loop, which waits in the [`poller`].
 //! - [`accept`]: the listeners.
 //! - [`opening`]: the handshakes before MQTT: [`proxy`], TLS and [`websocket`].
-//! - [`http_stream`]: a connection that asks for [`crate::inbox`] instead.
+//! - [`http_stream`]: a connection that carries HTTP requests for [`crate::inbox`] instead of MQTT.
 //! - [`socket`]: the [`Transport`] of real connections, over a [`stream`] over [`tcp`].
 
 mod accept;
@@ -117,20 +117,20 @@ use super::{
     timing::Written,
 };
 
-/// Bytes read from a socket at once.
+/// The maximum number of bytes per socket read.
 const READ_LEN: usize = 64 * 1024;
-/// Output up to which deliveries are handed to a connection. Above, its session queues, and then falls behind.
+/// A connection gets deliveries until it has this many bytes of output. Then its session queues them, or falls behind.
 const OUT_ROOM: usize = 64 * 1024;
-/// The same for messages without status: no session queues them, so a burst must find room here.
+/// Like `OUT_ROOM`, for messages without status. Sessions do not queue those for lack of room, so a burst must fit.
 const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
-/// Output at which nothing more is read from a connection: it does not read what it is told. Above what deliveries
-/// fill (one packet may go beyond their room), apart from the shared payload of a large message.
+/// A connection with this many bytes of output is not read from, because its terminal is not reading the responses.
+/// Deliveries alone stay below it: they exceed their room by at most one packet, and a shared payload does not count.
 const OUT_PAUSE: usize = MQTT_PACKET_LEN_DEFAULT + 2 * TRANSIENT_ROOM;
-/// A terminal that was told good-bye has this long to hear it.
+/// How long a closing connection stays open, so that the terminal can read its last packets.
 const CLOSING_MS: u64 = 2_000;
-/// Resolution of time-outs.
+/// The resolution of timeouts.
 const TICK_MS: u64 = 1_000;
-/// QoS 0 messages gathered for the hub while it is busy; then they are dropped and counted.
+/// While this many messages wait for a busy hub, further QoS 0 messages for it are dropped and counted.
 const GATHERED_TRANSIENT_MAX: usize = 16 * 1024;
 /// A bundle with fewer messages may wait for more.
 const SMALL_BUNDLE: usize = 8;
@@ -142,32 +142,32 @@ pub(crate) struct Shard<T> {
     index: u16,
     shared: Arc<EdgeShared>,
     limits: Arc<Limits>,
-    /// For new connections.
+    /// The configuration for new sessions.
     session_config: Arc<SessionConfig>,
     recheck: settings::Recheck,
     connections: Slots<Connection<T>>,
     last_serial: u64,
-    /// The slot from which on terminals are looked for that are to leave.
+    /// The slot at which the next search for terminals to redirect or disconnect starts.
     next_to_leave: usize,
     /// The first slot of the latest round of WebSocket pings.
     next_to_ping: usize,
     linked: linked::Linked,
     subscriptions: Subscriptions,
     burst: Burst,
-    /// Empty between two batches.
+    /// Consecutive pushes to the same terminals, not yet delivered. Empty between batches.
     series: Vec<PushPart>,
     siblings: Siblings,
     authenticator: Authenticator,
-    /// By slot, from CONNECT to CONNACK.
+    /// The identity that each connection claims between CONNECT and CONNACK, by slot.
     claims: foldhash::HashMap<u32, noted::Claim>,
     unruled: admit::Unruled,
-    /// Who connections of bridges are, until their CONNECT.
+    /// The grants of bridge connections whose CONNECT has not arrived yet.
     bridges: Vec<(ConnId, Grant)>,
     wheel: Wheel<u32>,
     now_ms: EdgeMs,
     /// The wall-clock time in seconds, for credentials and certificates.
     wall_s: u64,
-    /// For assigned client ids, which must not be guessable.
+    /// The source of assigned client ids, which must not be guessable.
     random: StdRng,
 
     /// Connections with output that was not written yet.
@@ -180,19 +180,19 @@ pub(crate) struct Shard<T> {
     spare_actions: Vec<Actions>,
     spare_ready: Vec<u32>,
 
-    /// For the hub. Not bounded by itself: every connection has a bounded number of requests and receipts under way,
-    /// and QoS 0 messages are dropped beyond [`GATHERED_TRANSIENT_MAX`].
+    /// The messages for the hub. The length is bounded indirectly: each connection has a bounded number of outstanding
+    /// requests and receipts, and QoS 0 messages are dropped beyond [`GATHERED_TRANSIENT_MAX`].
     to_hub: Vec<ToHub>,
     counters: ShardCounters,
     written: Written,
-    /// The same for `$SYS`; handed on at the end of every batch.
+    /// The counters for `$SYS`, copied to the shared state at the end of every batch.
     stats: Stats,
     rates: Rates,
     notices: Notices,
-    /// Somebody follows a terminal or a push, as of the beginning of this batch.
+    /// Whether any live trace was open at the start of this batch.
     is_traced: bool,
     claimed: Option<live_trace::Claimed>,
-    /// By slot, while anything is traced.
+    /// The CONNECTs whose trace event waits for the login steps, by slot. Empty while no trace is open.
     held_connects: HashMap<u32, live_trace::HeldConnect>,
 }
 
@@ -241,14 +241,14 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Takes in a connection that was accepted at `since_ms`; answers its slot. `None`: the edge is full.
+    /// Adds a connection that was accepted at `since_ms`. Returns its slot, or `None` if the edge is full or draining.
     pub(crate) fn insert(&mut self, now: Now, socket: T, since_ms: EdgeMs) -> Option<u32> {
         if self.shared.is_draining() || !self.shared.enter() {
             return None;
         }
         self.begin(now);
         self.last_serial += 1;
-        // Unique over all shards: each counts in its own residue class.
+        // The low 16 bits hold the shard's index, so serials are unique across shards.
         let serial = self.last_serial * (u64::from(u16::MAX) + 1) + u64::from(self.index);
         let session = Session::new(Arc::clone(&self.session_config), since_ms, self.random.random());
         let slot = self.connections.insert(Connection {
@@ -276,14 +276,13 @@ impl<T: Transport> Shard<T> {
             closing_until_ms: None,
             armed_ms: EdgeMs::NEVER,
         }) as u32;
-        // What it sent since it was accepted is there to be read.
+        // Data may have arrived since the connection was accepted.
         self.ready.push(slot);
         self.counters.connections.increment(1.0);
         self.arm(slot);
         Some(slot)
     }
 
-    /// Takes a connection out, and closes its socket.
     fn remove(&mut self, slot: u32) {
         let Some(mut connection) = self.connections.remove(slot as usize) else { return };
         connection.socket.close();
@@ -315,7 +314,7 @@ impl<T: Transport> Shard<T> {
         !self.to_hub.is_empty()
     }
 
-    /// Returns whether the news for the hub can wait for more. Each bundle costs the same on its way through the log.
+    /// Returns whether a small bundle should wait for more messages. The log's cost per bundle is the same at any size.
     pub(crate) fn is_collecting(&self) -> bool {
         matches!(&self.to_hub[..], [ToHub::Bundle(open)] if open.count() < SMALL_BUNDLE && !open.is_full())
             && self.shared.has_many_publishes.load(Ordering::Relaxed)
@@ -326,7 +325,7 @@ impl<T: Transport> Shard<T> {
         to_hub::has_only_acknowledgements(&self.to_hub)
     }
 
-    /// Returns all that was gathered for the hub, as one batch.
+    /// Removes and returns the messages for the hub, as one batch.
     pub(crate) fn take_for_hub(&mut self) -> Option<Vec<ToHub>> {
         self.has_news_for_hub().then(|| std::mem::take(&mut self.to_hub))
     }
@@ -345,8 +344,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// What a session may do now. Deliveries need the lease; without it they are queued. The lease of a new link counts
-    /// only from `LinkLive` on, because withdrawals and revocations precede that in the inbox.
+    /// Returns the time and the output room for a session. Without the lease the room is 0, so deliveries are queued. A
+    /// new link's lease counts only after `LinkLive`, because withdrawals and revocations precede that in the inbox.
     fn moment(&self, slot: u32) -> Moment {
         let room = if self.may_write_pushes() { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }
@@ -366,7 +365,7 @@ impl<T: Transport> Shard<T> {
         hearing.map_or(0, |connection| most.saturating_sub(connection.out.len()))
     }
 
-    /// Has the wheel look at a connection in time.
+    /// Sets a timer for the connection's next deadline, unless an earlier timer is set.
     fn arm(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         let deadline =

@@ -30,7 +30,7 @@ impl Write for Nonblocking<'_> {
 }
 
 impl Stream<Nonblocking<'_>> {
-    /// Appends what comes next, up to `len_max` bytes or a little more. `Ok(0)` is the end of the stream.
+    /// Waits for data, and appends up to `len_max` bytes or a little more. `Ok(0)` is the end of the stream.
     pub(super) async fn read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
         loop {
             coop::consume_budget().await;

@@ -21,7 +21,7 @@ pub(super) struct Claim {
 }
 
 impl<T: Transport> Shard<T> {
-    /// `own` is the shard's verdict, before any login step.
+    /// Records which terminal a CONNECT claims to be. `own` is the shard's result, before any login step.
     pub(super) fn note_claim(
         &mut self,
         slot: u32,
@@ -58,7 +58,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A refusal by login steps is recorded only if they all belong to one app: no other may learn the address.
+    /// Records a refusal by login steps only if they all belong to one app, so that no other app learns the address.
     pub(super) fn note_attribution(
         &mut self,
         slot: u32,
@@ -89,7 +89,7 @@ impl<T: Transport> Shard<T> {
         };
     }
 
-    /// CONNACK has accepted the connection.
+    /// Reports a connection that CONNACK has accepted.
     pub(super) fn note_accepted(&mut self, slot: u32) {
         self.claims.remove(&slot);
         self.count_for_app(slot, AppEvent::Connect, 1);
@@ -105,7 +105,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// The connection ends, accepted or not.
+    /// Reports the end of an accepted connection, or the refusal of a CONNECT.
     pub(super) fn note_closed(&mut self, slot: u32, cause: CloseCause) {
         let claim = self.claims.remove(&slot);
         let Some(connection) = self.connections.get(slot as usize) else { return };
@@ -127,7 +127,7 @@ impl<T: Transport> Shard<T> {
         self.note(claim.zip(self.peer_of(slot)).map(refused));
     }
 
-    /// `None` for a client that is not registered.
+    /// Returns the record of an accepted connection, or `None` if its client is not registered.
     fn accepted(&self, slot: u32, end: Option<CloseCause>) -> Option<Noted> {
         let connection = self.connections.get(slot as usize)?;
         let no = connection.no.filter(|no| no.is_registered())?;
@@ -147,7 +147,7 @@ impl<T: Transport> Shard<T> {
         })
     }
 
-    /// Refusals give way when much waits for the hub. Other notes are bounded by the connections.
+    /// Queues a record for the hub. Refusals are dropped if the hub is behind; the connections bound the other records.
     fn note(&mut self, noted: Option<Noted>) {
         match noted {
             Some(Noted::Refused { .. }) if self.to_hub.len() >= GATHERED_TRANSIENT_MAX / 2 => {

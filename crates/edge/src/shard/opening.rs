@@ -33,13 +33,13 @@ use crate::{
     shared::EdgeShared,
 };
 
-/// Bytes of a WebSocket's request read at once.
+/// The size of each read of a WebSocket's upgrade request.
 const REQUEST_READ_LEN: usize = 2 * 1024;
-/// Frames up to this length are taken, which holds the largest packet of MQTT. A frame costs no memory, and a packet that is
-/// too large is refused by its own header, with a reason.
+/// The maximum frame length, which fits the largest MQTT packet. Frames are not buffered, and an oversized packet is
+/// refused by its own header, with a reason code.
 const FRAME_LEN_MAX: u64 = (1 << 28) + 4;
 
-/// The way of a listener's connections into a shard.
+/// The settings and shared state with which a listener's connections are opened.
 #[derive(Clone)]
 pub(super) struct Entrance {
     pub(super) shared: Arc<EdgeShared>,
@@ -52,13 +52,13 @@ pub(super) struct Entrance {
 /// A connection that is ready for MQTT.
 pub(super) struct Opened {
     pub(super) socket: Socket,
-    /// When it was accepted.
+    /// When the TCP connection was accepted.
     pub(super) since_ms: EdgeMs,
-    /// Counts the connection until its shard does.
+    /// Keeps the connection counted against the limits until its shard counts it.
     pub(super) handshake: Handshake,
 }
 
-/// What a connection wants after its handshakes.
+/// The protocol that a connection carries after its handshakes.
 enum Purpose {
     Mqtt(Socket),
     Inbox(InboxConnection),
@@ -115,7 +115,6 @@ impl Entrance {
         });
     }
 
-    /// No connection could be accepted.
     pub(super) fn failed(&self, error: &std::io::Error) {
         tracing::debug!(listener = self.kind.name(), "cannot accept a connection: {error}");
         self.shared.limiter.turned(self.kind, Turned::Accept, None, clock::now_ms());
@@ -166,7 +165,7 @@ impl Entrance {
             let mut stream = Stream::new(Nonblocking(&tcp), tls);
             let read = read_request(&mut stream).await;
             let (request, answer) = read.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
-            // A head that is too long is refused below. Its last address may be one that the client has made up.
+            // An oversized head is refused below, unparsed, because the client may have forged its last address.
             if let Some(head) = request.complete().filter(|_| is_forwarded) {
                 *peer = proxies.client(*peer, head);
                 place = match enter(*peer) {

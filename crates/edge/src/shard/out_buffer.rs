@@ -6,14 +6,14 @@ use std::{collections::VecDeque, io};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// The capacity of all buffers that a shard keeps for reuse; beyond, they are freed.
+/// The maximum total capacity of the buffers that a shard keeps for reuse.
 const POOL_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A buffer that grew beyond this is freed rather than kept.
 const POOLED_CAPACITY_MAX: usize = 512 * 1024;
 /// A pooled buffer counts as at least this large, which bounds their number.
 const POOLED_COST_MIN: usize = 4 * 1024;
 
-/// What could not be written yet. Holds no memory while empty: an idle terminal costs nothing here.
+/// The unwritten output of a connection. It holds no allocation while it is empty.
 #[derive(Debug, Default)]
 pub(crate) struct OutBuffer(Option<Box<Output>>);
 
@@ -25,16 +25,14 @@ struct Output {
     tail: BytesMut,
 }
 
-/// What a write achieved.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Written {
-    /// Nothing is left.
     All,
-    /// The socket takes no more for now.
+    /// The socket returned `WouldBlock`.
     Blocked,
 }
 
-/// Empty buffers of one shard: a fan-out touches many connections for an instant each.
+/// A shard's empty buffers. They are pooled because a fan-out needs one briefly for each of many connections.
 #[derive(Debug, Default)]
 pub(crate) struct BufferPool {
     #[expect(clippy::vec_box, reason = "connections hold the boxes, which are reused too")]
@@ -53,7 +51,7 @@ impl BufferPool {
         }
         let buffer = &mut output.tail;
         buffer.clear();
-        // Regains the front that was written, if any, so that the capacity is that of the allocation.
+        // Reclaims the part that was already written, so that `capacity` returns the size of the whole allocation.
         let _ = buffer.try_reclaim(buffer.capacity() + 1);
         if buffer.capacity() <= POOLED_CAPACITY_MAX && self.bytes + cost(buffer) <= POOL_BYTES_MAX {
             self.bytes += cost(buffer);
@@ -72,7 +70,7 @@ impl Output {
         self.ahead_len + self.tail.len()
     }
 
-    /// Returns the next bytes to write; none if nothing waits.
+    /// Returns the next bytes to write, which are empty only if there is no output.
     #[inline]
     fn front(&self) -> &[u8] {
         match self.ahead.front() {
@@ -94,17 +92,16 @@ impl Output {
 }
 
 impl OutBuffer {
-    /// Bytes that wait.
+    /// Returns the number of unwritten bytes.
     pub(crate) fn len(&self) -> usize {
         self.0.as_ref().map_or(0, |output| output.len())
     }
 
-    /// Bytes that wait behind the last shared payload; all, if there is none.
+    /// Returns the number of unwritten bytes after the last shared payload, or all of them if there is no such payload.
     pub(crate) fn tail_len(&self) -> usize {
         self.0.as_ref().map_or(0, |output| output.tail.len())
     }
 
-    /// The buffer to append to.
     #[inline]
     pub(crate) fn tail(&mut self, pool: &mut BufferPool) -> &mut BytesMut {
         &mut self.0.get_or_insert_with(|| pool.take()).tail
@@ -119,7 +116,7 @@ impl OutBuffer {
         output.ahead.extend([before, payload].into_iter().filter(|bytes| !bytes.is_empty()));
     }
 
-    /// Writes until everything is written or the socket blocks; with the count of bytes written.
+    /// Writes until the buffer is empty or the socket blocks. Returns which happened, and the number of bytes written.
     pub(crate) fn write(
         &mut self,
         pool: &mut BufferPool,
@@ -142,7 +139,7 @@ impl OutBuffer {
         Ok((Written::All, before))
     }
 
-    /// Drops what waits.
+    /// Discards the output, and returns the buffer to the pool.
     pub(crate) fn free(&mut self, pool: &mut BufferPool) {
         if let Some(output) = self.0.take() {
             pool.put(output);

@@ -4,7 +4,7 @@
 use super::{Shard, Transport};
 
 impl<T: Transport> Shard<T> {
-    /// Pings a share of the connections. Called once a second.
+    /// Pings the connections whose turn it is. Called once a second.
     pub(super) fn ping_some(&mut self) {
         let Some(every_s) = self.shared.proxies.ping_every_s() else { return };
         self.next_to_ping = (self.next_to_ping + 1) % every_s;

@@ -1,7 +1,7 @@
 //! Blocks a shard's thread until a socket or a channel has work for it.
 //!
-//! Sockets are polled edge-triggered, with their slots as tokens. Unlike a registration with tokio, that takes no memory
-//! in this process.
+//! Sockets are polled edge-triggered, with their slots as tokens. Unlike a registration with tokio, that takes no
+//! memory in this process.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use mio::{
 };
 use tokio::sync::mpsc;
 
-/// Events that are taken from the kernel at once.
+/// The maximum number of events per poll.
 const EVENTS_MAX: usize = 1024;
 
 const ALARM: Token = Token(usize::MAX);
@@ -33,7 +33,7 @@ pub(super) struct Poller {
     alarm: Arc<Alarm>,
 }
 
-/// What has become ready.
+/// The source of a readiness event.
 #[derive(Debug)]
 pub(super) enum Source<'a> {
     Listener,
@@ -41,7 +41,7 @@ pub(super) enum Source<'a> {
     Connection(u32, &'a Event),
 }
 
-/// Ends a wait. It makes a system call only if the thread is waiting.
+/// Interrupts `Poller::wait`. It makes a system call only if the thread is waiting.
 #[derive(Debug)]
 struct Alarm {
     state: AtomicU8,
@@ -103,7 +103,7 @@ impl Wake for Alarm {
     }
 }
 
-/// Returns up to `most` of the messages that wait in a channel. Once the iterator has ended, `cx` is woken for any more.
+/// Returns up to `most` of the messages in a channel. Once the iterator has ended, `cx` is woken for any more.
 pub(super) fn received<T>(
     channel: &mut mpsc::Receiver<T>,
     cx: &mut Context<'_>,

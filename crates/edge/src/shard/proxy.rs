@@ -8,7 +8,7 @@ use std::{io, net::SocketAddr};
 use ppp::{v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// What version 2 begins with; version 1 is longer than that too.
+/// The start of a version 2 header. Every version 1 header is longer, so this many bytes can always be read.
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 const V1_PREFIX: &[u8] = b"PROXY ";
 /// [PROXY protocol, 2.1]
@@ -16,10 +16,9 @@ const V1_LEN_MAX: usize = 107;
 const V2_HEAD_LEN: usize = 16;
 /// Version 2, command LOCAL.
 const V2_LOCAL: u8 = 0x20;
-/// Addresses and what proxies add (names, certificates); the format would allow 64 KiB.
+/// The limit on the addresses and the fields that proxies add (names, certificates). The format allows 64 KiB.
 const V2_LEN_MAX: usize = 4 * 1024;
 
-/// Why a header is refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProxyError {
     #[error("cannot read the PROXY header: {0}")]
@@ -34,7 +33,8 @@ pub(crate) enum ProxyError {
     V2(#[from] v2::ParseError),
 }
 
-/// Reads the header and not a byte more. `None`: the proxy speaks for itself (a health check), or does not know.
+/// Reads exactly the header, and returns the client's address. Returns `None` if the proxy does not know it, or opened
+/// the connection itself, as for a health check.
 pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, ProxyError> {
     let mut header = vec![0; SIGNATURE.len()];
     stream.read_exact(&mut header).await?;
@@ -51,7 +51,7 @@ async fn read_v1(
     stream: &mut (impl AsyncRead + Unpin),
     mut header: Vec<u8>,
 ) -> Result<Option<SocketAddr>, ProxyError> {
-    // Its length is not told, and what follows belongs to somebody else: byte by byte.
+    // The header has no length field, and the bytes after it belong to the next protocol, so read one at a time.
     while !header.ends_with(b"\r\n") {
         if header.len() >= V1_LEN_MAX {
             return Err(ProxyError::TooLong);
@@ -77,7 +77,7 @@ async fn read_v2(
     }
     header.resize(V2_HEAD_LEN + len, 0);
     stream.read_exact(&mut header[V2_HEAD_LEN..]).await?;
-    // What follows it says nothing, whatever family it names [PROXY protocol, 2.2].
+    // With LOCAL, the address block must be ignored, whatever its family [PROXY protocol, 2.2].
     if header[SIGNATURE.len()] == V2_LOCAL {
         return Ok(None);
     }
@@ -92,7 +92,7 @@ async fn read_v2(
 mod tests {
     use super::*;
 
-    /// Reads a header; answers what is left of the stream too.
+    /// Reads a header, and returns the result with the rest of the stream.
     async fn header(mut bytes: &[u8]) -> (Result<Option<SocketAddr>, String>, Vec<u8>) {
         let result = read(&mut bytes).await.map_err(|error| error.to_string());
         (result, bytes.to_vec())
@@ -132,7 +132,7 @@ mod tests {
             (1, 0x11, &with_name[..], address("198.51.100.7:40000")),
             (0, 0x11, &v4[..], None),
             (0, 0, &[][..], None),
-            // Health checks: a family, and no addresses; a family that nobody knows.
+            // Health checks: a family without addresses, and an unknown family.
             (0, 0x11, &[][..], None),
             (0, 0xFF, &[1, 2, 3][..], None),
         ] {

@@ -13,14 +13,14 @@ use crate::{
     messages::{ToHub, Untracked},
 };
 
-/// What keeps the messages of one connection in order, whichever way they take.
+/// The state that keeps one connection's messages in order, whether or not they go through the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Published {
-    /// Of the QoS 0 messages that it sends directly.
+    /// The order given to the connection's QoS 0 messages that bypass the log.
     pub(super) order: Order,
-    /// Its items in the publish lane.
+    /// The number of the connection's unanswered items in the publish lane.
     pub(super) unanswered: u32,
-    /// A QoS 0 message has gone to other edges since its last message for the log.
+    /// Whether a QoS 0 message was forwarded to other edges since the connection's last message for the log.
     pub(super) has_forwarded: bool,
 }
 
@@ -76,7 +76,7 @@ impl<T: Transport> Shard<T> {
         self.record_event(slot, &message);
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
         let Some(connection) = self.connections.get(slot as usize) else { return };
-        // The leader gives it its position.
+        // The leader assigns the position.
         let order = Order { after: connection.published.order.after, ..Order::default() };
         let message = Untracked { message, expires_at_ms, order };
         self.ask(slot, |conn, _, terminal| ToHub::Relay { conn, request, terminal, message });
@@ -88,7 +88,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// What the connection sends to the log from now on follows the QoS 0 messages that it has sent to other edges.
+    /// Orders the connection's next messages for the log after the QoS 0 messages that it has forwarded to other edges.
     pub(super) fn fence(&mut self, slot: u32) {
         let connection = self.connections.get_mut(slot as usize);
         if connection.is_some_and(|connection| std::mem::take(&mut connection.published.has_forwarded)) {
@@ -96,7 +96,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// To the subscribers of this edge without the leader; to other edges if one wants it.
+    /// Delivers a QoS 0 message to this edge's subscribers without the leader, and forwards it if other edges need it.
     pub(super) fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
         self.counters.published[Qos::AtMostOnce as usize].add(1);
         let is_forwarded = self.linked.shared.forwards_transient();

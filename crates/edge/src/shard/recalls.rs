@@ -18,7 +18,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// A list with QoS 0 is dropped while too much waits for the hub, like other QoS 0 messages.
+    /// Forwards a list of shown pushes. Like other QoS 0 messages, one with QoS 0 is dropped if the hub is behind.
     pub(super) fn check_shown(&mut self, slot: u32, request: Option<RequestNo>, pushes: Vec<PushId>) {
         let Some(no) = self.no_of(slot) else { return };
         if request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX {
@@ -43,14 +43,14 @@ impl<T: Transport> Shard<T> {
             self.with_session(conn.slot, |session, at, out| {
                 session.handle_published(at, request, result, out)
             });
-            // The packets that waited may have had messages for this shard.
+            // Handling the packets that waited may have added QoS 0 messages to the burst.
             self.show_burst();
             self.read_on(conn.slot);
             self.show_burst();
         }
     }
 
-    /// Disconnects a terminal whose output is full. It asks for the missed recalls on its next connection.
+    /// Sends recall notices, or disconnects a terminal whose output is full. It asks for them when it reconnects.
     pub(super) fn send_notices(&mut self, slot: u32, recalls: &[Recall]) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         if recalls.is_empty() || !connection.session.wants_metadata() {

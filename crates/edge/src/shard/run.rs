@@ -32,15 +32,14 @@ use crate::{
     shared::EdgeShared,
 };
 
-/// Batches handled before sockets are written: what comes together leaves together.
+/// The maximum number of inbox batches that are handled before sockets are written. Their output shares one write.
 const BATCHES_MAX: usize = 64;
 const TICK: Duration = Duration::from_millis(TICK_MS);
 /// How long a bundle is collected under load. The poller rounds the wait up to whole milliseconds.
 const COLLECT: Duration = Duration::from_millis(2);
-/// The same for receipts.
+/// How long receipts are collected under load.
 const COLLECT_RECEIPTS: Duration = Duration::from_millis(10);
 
-/// What a shard begins with.
 pub(crate) struct ShardParts {
     pub(crate) index: u16,
     pub(crate) shared: Arc<EdgeShared>,
@@ -69,7 +68,6 @@ struct Driver {
     collected_at: Option<Instant>,
 }
 
-/// Starts the thread.
 pub(crate) fn spawn(parts: ShardParts) -> io::Result<thread::JoinHandle<()>> {
     let ShardParts { index, shared, listeners, handshakes, inbox_server, inbox, hub, inboxes, bridges } =
         parts;
@@ -122,7 +120,7 @@ impl Driver {
         self.shard.record_latencies(clock::now_ms);
     }
 
-    /// Empties the inbox: a full one makes other shards drop messages.
+    /// Handles up to a full inbox of batches, because other shards drop their messages while the inbox is full.
     fn receive(&mut self, cx: &mut Context<'_>) -> Flow {
         for _ in 0..self.inbox.max_capacity().div_ceil(BATCHES_MAX) {
             let Poll::Ready(first) = self.inbox.poll_recv(cx) else { return Flow::Continue };
@@ -150,7 +148,7 @@ impl Driver {
         });
     }
 
-    /// After a failure, the bridge sees its connection end, and connects again.
+    /// Adds the new connections of bridges. If that fails, the bridge sees its connection close, and reconnects.
     fn seat_bridges(&mut self, cx: &mut Context<'_>) {
         let Some(bridges) = &mut self.bridges else { return };
         for (tcp, grant) in received(bridges, cx, BATCHES_MAX) {
@@ -169,12 +167,12 @@ impl Driver {
             return self.tick_at - now;
         }
         self.step(Shard::tick);
-        // Ticks that a stopped process has missed are not made up for.
+        // Skip the ticks that were missed while the process was paused.
         self.tick_at = if now - self.tick_at < TICK { self.tick_at + TICK } else { now + TICK };
         Duration::ZERO
     }
 
-    /// Returns how much longer the news for the hub should wait.
+    /// Returns how much longer to collect messages for the hub, or `None` if they are due.
     fn collect(&mut self) -> Option<Duration> {
         let for_receipts = self.shard.is_collecting_receipts().then_some(COLLECT_RECEIPTS);
         let left = self.shard.is_collecting().then_some(COLLECT).or(for_receipts).map(|longest| {
@@ -186,7 +184,7 @@ impl Driver {
         left
     }
 
-    /// Sends the hub all that was gathered, if it has room: the busier it is, the larger the batches.
+    /// Sends the queued messages to the hub if its channel has room, so a busier hub gets larger batches.
     fn tell_hub(&mut self, cx: &mut Context<'_>) {
         if self.shard.has_news_for_hub()
             && let Poll::Ready(Ok(())) = self.hub.poll_reserve(cx)

@@ -1,5 +1,5 @@
-//! Delivers a *series*: consecutive pushes to the same terminals. Each session takes the whole series at once, while its
-//! state and its buffer are in the processor's cache.
+//! Delivers a *series*: consecutive pushes to the same terminals. Each session takes the whole series at once, while
+//! its state and its buffer are in the processor's cache.
 
 use cluster_proto::limits::QUEUED_PER_TERMINAL_MAX;
 use fabric_core::mqtt::{Matching, MessageHandle as _, Queued};
@@ -11,8 +11,8 @@ use crate::messages::PushPart;
 const SERIES_LEN_MAX: usize = QUEUED_PER_TERMINAL_MAX / 2;
 
 impl<T: Transport> Shard<T> {
-    /// Returns whether a push may be part of a series. One with best-effort subscribers may not, because they can be among
-    /// the targets of its neighbours.
+    /// Returns whether a push may join a series. A push with best-effort subscribers may not, because they may also be
+    /// targets of the adjacent pushes, and would receive them out of order.
     pub(super) fn fits_a_series(&mut self, part: &PushPart) -> bool {
         let Some(message) =
             part.message.as_ref().filter(|_| part.targets.len() > 1 && !part.head.is_urgent())

@@ -1,7 +1,7 @@
 //! Follows changes of the limits, and closes the connections that new rules for client certificates do not admit.
 //!
-//! A closed terminal is told that the server is unavailable, so it reconnects: it may have a certificate that its first
-//! handshake did not ask for.
+//! Such a connection is closed with Server Unavailable, so that the terminal reconnects: it may have a certificate that
+//! its first handshake did not ask for.
 
 use std::{mem, sync::Arc};
 
@@ -10,7 +10,7 @@ use fabric_core::mqtt::{CloseCause, Grant};
 use super::{Shard, Transport, meter::Rates};
 use crate::{logins::is_by_certificate, shared::EdgeShared};
 
-/// The chains that are verified between two batches of other work.
+/// The maximum number of certificate chains that are verified between two batches of other work.
 const VERIFIED_TOGETHER_MAX: usize = 16;
 
 /// The check of the open connections against new rules.
@@ -20,7 +20,7 @@ pub(super) struct Recheck {
     rules_no: Option<u32>,
     /// The connections whose chains have yet to be verified.
     slots: Vec<u32>,
-    /// The closed connections that have not been logged yet.
+    /// The number of closed connections that have not been logged yet.
     closed: usize,
 }
 
@@ -36,7 +36,8 @@ impl Recheck {
 }
 
 impl<T: Transport> Shard<T> {
-    /// Also called for each CONNECT, because the leader's keys and logins become visible before the hub's message.
+    /// Adopts the current limits. Also called for each CONNECT, because the leader's keys and login policy become
+    /// visible before the hub's `SettingsChanged` arrives.
     pub(super) fn follow_limits(&mut self) {
         let limits = self.shared.limits();
         if !Arc::ptr_eq(&limits, &self.limits) {
@@ -51,7 +52,7 @@ impl<T: Transport> Shard<T> {
         self.shared.is_handshake_outdated(rules_no)
     }
 
-    /// Returns whether the grant rests on a certificate alone, which no longer authenticates anybody.
+    /// Returns whether the grant is based only on a certificate, and certificates no longer authenticate terminals.
     pub(super) fn has_lost_identity(&self, slot: u32, grant: &Grant) -> bool {
         !self.limits.certificates_let_in && is_by_certificate(grant) && self.shown(slot).is_some()
     }
@@ -68,7 +69,7 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             let Some(connection) = self.connections.get(slot as usize) else { continue };
             let (socket, session) = (&connection.socket, &connection.session);
-            // A CONNECT that has yet to arrive is checked then.
+            // A connection that has not sent CONNECT yet is checked when it does.
             if socket.tls_rules_no().is_none() || session.decode_version().is_none() || session.is_closed() {
                 continue;
             }

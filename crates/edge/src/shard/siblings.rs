@@ -14,7 +14,7 @@ use crate::{
 pub(super) struct Siblings {
     all: Vec<Sibling>,
     own: Arc<Interest>,
-    /// The last message's app and topic, with their places. The next message often has the same.
+    /// The app and topic of the last message, with their cached `Places`. The next message often has the same topic.
     last: (AppId, String, Places),
 }
 
@@ -40,7 +40,7 @@ impl Siblings {
     pub(super) fn add(&mut self, untracked: Untracked) -> Option<Untracked> {
         let places = self.places_of(untracked.message.message());
         let mut wanting = self.all.iter_mut().filter(|sibling| sibling.interest.may_match(places.as_ref()));
-        // One shard takes the original, which saves two atomic operations.
+        // One shard gets the original instead of a clone, which saves two atomic operations.
         let first = (!self.own.may_match(places.as_ref())).then(|| wanting.next());
         wanting.for_each(|sibling| sibling.messages.push(ToShard::Transient(untracked.clone())));
         let Some(first) = first else { return Some(untracked) };
@@ -48,7 +48,7 @@ impl Siblings {
         None
     }
 
-    /// Like [`Places::of`].
+    /// Like [`Places::of`], but cached.
     #[inline]
     fn places_of(&mut self, message: &Message) -> Option<Places> {
         let (app, topic, places) = &mut self.last;

@@ -12,28 +12,27 @@ use tungstenite::protocol::frame::coding::CloseCode;
 use super::{stream::Stream, tcp::Tcp, transport::Transport, websocket::WebSocket};
 use crate::{connection_limiter::Place, listener::Kind};
 
-/// Reads in a row that bring frames and nothing of MQTT.
+/// The maximum number of consecutive reads that yield WebSocket frames but no MQTT bytes.
 const READS_MAX: usize = 4;
 
-/// What MQTT is spoken over.
+/// The `Transport` of a real connection.
 #[derive(Debug)]
 pub(crate) struct Socket {
     stream: Stream<Tcp>,
     websocket: Option<Box<WebSocket>>,
-    /// The last read stopped for its limit: there may be more than TCP knows of.
+    /// Whether the last read stopped at its limit, so that input may remain even if TCP is not readable.
     has_more: bool,
-    /// The WebSocket comes through an HTTP proxy.
+    /// Whether the WebSocket comes through an HTTP proxy.
     pub(super) is_proxied: bool,
-    /// The certificate the terminal showed.
     certificate: Option<Box<tls::ClientCertificate>>,
-    /// The rules for client certificates that the TLS handshake has followed, if there was one.
+    /// The number of the client certificate rules that the TLS handshake used, if there was one.
     pub(super) tls_rules_no: u32,
-    /// Held for as long as the connection lives.
+    /// The connection's entry in the connection limiter, which is released on drop.
     place: Place,
 }
 
 impl Socket {
-    /// All handshakes are done. `frame_len_max` is given if the connection carries WebSocket frames.
+    /// Wraps a connection whose handshakes are done. `frame_len_max` is `Some` for a WebSocket.
     pub(super) fn new(
         tcp: TcpStream,
         tls: Option<Box<ServerConnection>>,
@@ -43,7 +42,7 @@ impl Socket {
         let stream = Stream::new(Tcp::new(tcp), tls);
         let certificate = tls::ClientCertificate::of_chain(stream.certificates()).map(Box::new);
         let websocket = frame_len_max.map(|len| Box::new(WebSocket::new(len)));
-        // What came with the end of a handshake is in TLS already.
+        // rustls may already hold data that arrived with the end of the handshake.
         let has_more = stream.tls.is_some();
         Self { stream, websocket, has_more, is_proxied: false, certificate, tls_rules_no: 0, place }
     }
@@ -152,8 +151,8 @@ impl Transport for Socket {
     }
 }
 
-/// Reads until there is something of MQTT among the frames; `None`: not yet, and others have to get their turn. What
-/// control frames ask for is answered on the way.
+/// Reads until the frames yield MQTT bytes, and responds to control frames. Returns `None` after `READS_MAX` reads
+/// without any, so that other connections get their turn.
 fn read_frames(
     websocket: &mut WebSocket,
     stream: &mut Stream<Tcp>,
@@ -167,7 +166,7 @@ fn read_frames(
             return Ok(Some(0));
         }
         let decoded = websocket.decode(&mut buffer[start..]);
-        // What is left is written when the socket takes it, or the peer does not hear it: it is gone then.
+        // Any remainder is written when the socket becomes writable. Any other error means that the peer is gone.
         let _ = websocket.flush(|head| stream.try_write(&[], head)).and_then(|()| stream.try_flush());
         buffer.truncate(start + decoded.as_ref().unwrap_or(&0));
         let count = decoded?;

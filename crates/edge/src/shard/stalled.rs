@@ -9,7 +9,7 @@ use crate::{codec, log_limiter::Limit};
 
 /// How far a stalled connection is read in search of PINGREQ, acknowledgements or DISCONNECT.
 const READ_AHEAD_MAX: usize = 4 * READ_LEN;
-/// A connection whose output is full is closed after so long without progress.
+/// A connection whose output is full is closed after this long without progress.
 const NO_PROGRESS_MS: u64 = 30_000;
 const PINGREQ: [u8; 2] = [0xc0, 0];
 /// The first bytes of PUBACK, PUBREC and PUBCOMP.
@@ -27,7 +27,7 @@ impl<T: Transport> Shard<T> {
             connection.has_stalled_long = connection.paused_until_ms().is_none();
             return self.handle_out_of_turn(slot);
         }
-        // The socket takes bytes long before it is reported writable, and that shows the terminal's progress.
+        // Try a write: a full socket accepts bytes long before it is reported writable, which shows progress.
         (connection.blocked, connection.dirty) = (false, true);
         self.write(slot);
         let Some(connection) = self.connections.get(slot as usize) else { return };
@@ -39,8 +39,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Handles PINGREQ and the acknowledgements of deliveries ahead of the packets that wait. Otherwise the terminal would
-    /// give up the connection, or its messages would wait forever for room in its own backlog.
+    /// Handles PINGREQ and the acknowledgements of deliveries ahead of the waiting packets. Otherwise the terminal
+    /// would time out, or its messages would wait forever for room in its own backlog.
     pub(super) fn handle_out_of_turn(&mut self, slot: u32) {
         let Some(mut taken) = self.read_ahead(slot, take_out_of_turn) else { return };
         let version = self.connections[slot as usize].session.decode_version();
@@ -70,7 +70,7 @@ impl<T: Transport> Shard<T> {
         let before = unread.len();
         while unread.len() < READ_AHEAD_MAX {
             unread.reserve(READ_LEN / 16);
-            // The end of the connection shows again when reading goes on.
+            // The next regular read detects the end of the connection again.
             let Ok(1..) = connection.socket.try_read(&mut unread, READ_LEN) else { break };
         }
         let count = (unread.len() - before) as u64;
@@ -82,8 +82,8 @@ impl<T: Transport> Shard<T> {
     }
 }
 
-/// Removes and returns every PINGREQ, PUBACK, PUBREC and PUBCOMP from bytes that begin with a packet. Stops at a DISCONNECT,
-/// and at a packet that is incomplete or has no valid length: the decoder deals with that in its turn.
+/// Removes and returns every PINGREQ, PUBACK, PUBREC and PUBCOMP from bytes that begin with a packet. Stops at a
+/// DISCONNECT, and at a packet that is incomplete or has an invalid length, which the decoder handles later.
 fn take_out_of_turn(bytes: &mut BytesMut) -> BytesMut {
     let mut read = 0;
     let mut kept = 0;
@@ -104,12 +104,12 @@ fn take_out_of_turn(bytes: &mut BytesMut) -> BytesMut {
     taken
 }
 
-/// The length of the first packet, if it is complete.
+/// Returns the length of the first packet, if it is complete.
 pub(super) fn packet_len(bytes: &[u8]) -> Option<usize> {
     announced_len(bytes).filter(|len| *len <= bytes.len())
 }
 
-/// The length of the first packet, if its fixed header is complete.
+/// Returns the length of the first packet, if its fixed header is complete.
 pub(super) fn announced_len(bytes: &[u8]) -> Option<usize> {
     let digits = bytes.iter().skip(1).take(4).position(|byte| byte & 0x80 == 0)? + 1;
     let remaining = bytes[1..=digits].iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f));

@@ -12,11 +12,11 @@ use rustls::{ServerConnection, pki_types::CertificateDer};
 
 use super::READ_LEN;
 
-/// Plaintext rustls may hold for a socket that takes no more; the rest stays in our own, bounded, buffer.
+/// The limit on the output that rustls buffers for a full socket. The rest stays in the bounded `OutBuffer`.
 const TLS_BUFFER_LEN_MAX: usize = 64 * 1024;
 
 thread_local! {
-    /// `Read` needs initialised memory. Copying what arrived costs less than zeroing the room for what might.
+    /// `Read` needs initialised memory, and copying from this buffer costs less than zeroing the destination.
     static RECEIVED: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_LEN]);
 }
 
@@ -27,12 +27,12 @@ pub(super) struct Stream<T> {
     pub(super) records: Records,
 }
 
-/// What TLS has received.
+/// The state of the incoming TLS records.
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    /// Bytes that have arrived, in complete records or not.
+    /// The number of bytes received since the last `take_encrypted`, including those of incomplete records.
     pub(super) len: u32,
-    /// The peer has ended TLS. TCP may stay open, so no event will report that.
+    /// Whether the peer has ended TLS. TCP may stay open, so no readiness event reports that.
     pub(super) has_ended: bool,
 }
 
@@ -49,7 +49,7 @@ impl<T: Read + Write> Stream<T> {
         self.tls.as_ref().and_then(|tls| tls.peer_certificates()).unwrap_or_default()
     }
 
-    /// Appends what can be read at once, up to `len_max` or a little more. `Ok(0)` is the end.
+    /// Appends the available bytes, up to `len_max` or a little more. `Ok(0)` is the end of the stream.
     pub(super) fn try_read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
         match &mut self.tls {
             None => RECEIVED.with_borrow_mut(|received| {
@@ -61,7 +61,7 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// Writes what the socket takes at once, of both together.
+    /// Writes `head` and then `bytes` without blocking, and returns the total number of bytes written.
     pub(super) fn try_write(&mut self, head: &[u8], bytes: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
             None if head.is_empty() => self.tcp.write(bytes),
@@ -70,7 +70,7 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// Writes what TLS still holds. `WouldBlock` when some is left.
+    /// Writes the output that rustls has buffered. Returns `WouldBlock` if some remains.
     pub(super) fn try_flush(&mut self) -> io::Result<()> {
         match &mut self.tls {
             None => Ok(()),
@@ -82,7 +82,7 @@ impl<T: Read + Write> Stream<T> {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
-    /// Says good-bye where TLS has one. Best effort: a peer that does not read does not hear it.
+    /// Sends `close_notify` if the connection uses TLS. Best effort: this does not wait for a full socket.
     pub(super) fn close(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
@@ -114,12 +114,12 @@ fn read_tls(
             Ok(count) => {
                 records.len = records.len.saturating_add(count as u32);
                 let state = tls.process_new_packets();
-                // Handshake answers and alerts leave at once; what does not fit leaves on writability. An error says
-                // nothing of what was received before it: reading comes to its end, too.
+                // Send handshake responses and alerts now, and any remainder when the socket is writable. A write error
+                // is ignored, so that the data already received is still read.
                 let _ = flush_tls(tls, tcp);
                 state.map_err(tls::io_error)?;
             }
-            // An error shows itself to the next read.
+            // Return the data first. The next read reports the failure.
             Err(_) if buffer.len() > start => return Ok(buffer.len() - start),
             Err(e) => return Err(e),
         }
@@ -127,9 +127,9 @@ fn read_tls(
 }
 
 enum Plaintext {
-    /// Something, or nothing more for now.
+    /// The stream is still open. There may have been no plaintext to read.
     Some,
-    /// The peer said good-bye.
+    /// The peer has closed the stream.
     End,
 }
 
@@ -145,7 +145,7 @@ fn take_plaintext(
             Ok(0) => return Ok(Plaintext::End),
             Ok(n) => buffer.extend_from_slice(&chunk[..n]),
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
-            // Gone without good-bye: MQTT has its own framing, so a cut is noticed there.
+            // EOF without `close_notify`. MQTT has its own framing, which detects a truncated packet.
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(Plaintext::End),
             Err(e) => return Err(e),
         }
@@ -163,7 +163,7 @@ fn write_tls(
     match flush_tls(tls, tcp) {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock && taken > 0 => Ok(taken),
         Err(e) => Err(e),
-        // Full, and nothing could be flushed: the same as a socket that blocks.
+        // rustls accepted nothing because its buffer was full, which is treated like a full socket.
         Ok(()) if taken == 0 => Err(io::ErrorKind::WouldBlock.into()),
         Ok(()) => Ok(taken),
     }

@@ -9,14 +9,13 @@ use fabric_core::mqtt::Matching;
 use super::index::Index;
 use crate::{interest::Interest, messages::ToHub};
 
-/// How far a subscription has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It is being committed.
+    /// The subscription is being committed.
     Pending,
-    /// The leader keeps it.
+    /// The subscription is committed to the log.
     Replicated,
-    /// This edge alone keeps it.
+    /// Only this edge keeps the subscription.
     BestEffort,
 }
 
@@ -40,12 +39,12 @@ impl Subscriptions {
         Self { granted: index(), pending: index(), spare: Vec::new() }
     }
 
-    /// `news` gets the filters that have their first subscriber.
+    /// Adds a subscription. If it is the first of its filter, appends `FilterAdded` to `news`.
     pub(super) fn add(&mut self, app: AppId, filter: &str, slot: u32, stage: Stage, news: &mut Vec<ToHub>) {
         self.index(stage).add(app, filter, slot, stage == Stage::BestEffort, news);
     }
 
-    /// `news` gets the filters that have lost their last subscriber.
+    /// Removes a subscription. If it was the last of its filter, appends `FilterRemoved` to `news`.
     pub(super) fn remove(
         &mut self,
         app: AppId,

@@ -11,14 +11,14 @@ use super::poller::Poller;
 
 /// A non-blocking TCP connection and its readiness.
 ///
-/// Reads and writes always reach the kernel, which is ahead of its events: a full socket takes bytes long before it is
-/// reported writable.
+/// Reads and writes make a system call whatever the readiness flags say, because events lag: a full socket accepts
+/// bytes long before it is reported writable.
 #[derive(Debug)]
 pub(super) struct Tcp {
     stream: TcpStream,
     pub(super) is_readable: bool,
     pub(super) is_writable: bool,
-    /// A read may stop before the end of the stream, an error or urgent data, and no further event reports the rest.
+    /// Whether EOF, an error or urgent data is pending. A read may stop short of these, and no further event follows.
     may_stop_early: bool,
 }
 

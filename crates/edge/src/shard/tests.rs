@@ -35,12 +35,12 @@ fn shard(limits: Limits) -> Shard<Socket> {
     Shard::new(0, Arc::new(shared), StdRng::seed_from_u64(1), clock::now())
 }
 
-/// Long enough for what one end of a local socket does to be seen by the other.
+/// Waits long enough for one end of a local socket to see what the other has done.
 async fn settle() {
     sleep(Duration::from_millis(50)).await;
 }
 
-/// A client and the socket it is served by.
+/// Returns a client and the server's socket for it.
 fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
     let (client, tcp) = tcp::connected_pair();
     let place = Place::uncounted(tcp.peer_addr().expect("address"));
@@ -55,7 +55,7 @@ fn serve(shard: &mut Shard<Socket>, slot: u32) {
     shard.serve(clock::now(), &[slot]);
 }
 
-/// A terminal with number 1 that has its CONNACK, and its place in the shard.
+/// Connects terminal number 1 up to its CONNACK, and returns the client and its slot.
 async fn join(shard: &mut Shard<Socket>) -> (TcpStream, u32) {
     let (mut client, socket) = open(None);
     let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
@@ -106,7 +106,7 @@ async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;
     client.write_all(b"\xe0\x00").expect("write");
-    // It resets the connection: what is written to it fails from now on.
+    // Reset the connection, so that the shard's writes fail.
     socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO)).expect("linger");
     drop(client);
     settle().await;
@@ -375,7 +375,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     shard.shared.link.set_lease(EdgeMs::NEVER);
     shard.handle(ToShard::LinkLive(link));
     shard.finish();
-    // No room: it is queued.
+    // Fill the output, so that the push is queued.
     shard.connections[slot as usize].out.tail(&mut shard.pool).resize(OUT_ROOM, 0);
     let push = OwedPart {
         head: PushHead::new(PushId(1), EdgeMs::NEVER),
@@ -387,7 +387,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes: vec![push], live: true };
     shard.handle(ToShard::Deliver(link, page));
     assert!(shard.connections[slot as usize].session.has_waiting());
-    // The link is lost and found, and its lease comes behind it.
+    // The link is lost, and the next one becomes live before it has a lease.
     shard.handle(ToShard::LinkLost);
     shard.shared.link.set_lease(EdgeMs::PAST);
     shard.connections[slot as usize].out.free(&mut shard.pool);

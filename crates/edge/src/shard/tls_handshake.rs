@@ -11,7 +11,7 @@ use super::{nonblocking::Nonblocking, stream::flush_tls};
 
 const READ_LEN: usize = 4 * 1024;
 
-/// Returns when the terminal's own bytes can be read.
+/// Performs the handshake, and returns once application data can be read.
 pub(super) async fn accept(tcp: &TcpStream, terminals: &Terminals) -> Result<Box<ServerConnection>, Failure> {
     let (hello, bytes) = read_hello(tcp).await?;
     let mut tls = match terminals.accept(&hello) {
@@ -35,7 +35,7 @@ pub(super) async fn accept(tcp: &TcpStream, terminals: &Terminals) -> Result<Box
     }
 }
 
-/// The hello, and the bytes to give to rustls for it.
+/// Reads a ClientHello, and returns it with the bytes to pass to rustls.
 async fn read_hello(tcp: &TcpStream) -> Result<(Hello, Vec<u8>), Failure> {
     let mut reader = HelloReader::default();
     while tcp.readable().await.is_ok() {
@@ -54,7 +54,7 @@ async fn read_hello(tcp: &TcpStream) -> Result<(Hello, Vec<u8>), Failure> {
     Err(if reader.is_empty() { Cause::Silent } else { Cause::Closed }.into())
 }
 
-/// Gives rustls bytes that were read already, and sends its answer.
+/// Passes bytes that were already read to rustls, and sends its response.
 async fn answer(tls: &mut ServerConnection, tcp: &TcpStream, bytes: Vec<u8>) -> io::Result<()> {
     let mut rest = &bytes[..];
     while !rest.is_empty() {
@@ -77,7 +77,7 @@ async fn finish(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    // In TLS 1.2 the server has the last word, and the client sends nothing before it.
+    // In TLS 1.2 the server sends the last handshake message, and the client waits for it.
     flush(tls, tcp).await
 }
 

@@ -1,8 +1,8 @@
 //! Merges publishes and receipts into the last messages for the hub, so that the hub handles one message for many.
 //!
 //! The two kinds reach the leader on separate streams, so receipts and QoS 2 steps may overtake the open bundle, which
-//! stays last. Within a bundle, messages overtake PUBRELs. That is safe because a terminal cannot reuse a packet id before
-//! its PUBREL is committed. Nothing else is overtaken.
+//! stays last. Within a bundle, messages overtake PUBRELs. That is safe because a terminal cannot reuse a packet id
+//! before its PUBREL is committed. Nothing else is overtaken.
 
 use cluster_proto::{
     Message, Outcome, PushId, TerminalId, TerminalNo,
@@ -12,9 +12,9 @@ use cluster_proto::{
 
 use crate::messages::{Asker, BundledPublishes, PubRels, ShareReceipts, ToHub};
 
-/// The most receipts in one message, which bounds the hub's work for it.
+/// The maximum number of receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
-/// Fewer receipts in one turn are no sign of load. Waiting for more would only cost the shard another wake-up.
+/// Fewer receipts in one turn do not indicate load, so waiting for more would only cost the shard another wake-up.
 const COLLECTED_RECEIPTS_MIN: usize = 3;
 
 /// Returns whether `to_hub` has only several acknowledgements, which the hub would collect for longer anyway.

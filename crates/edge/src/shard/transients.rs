@@ -1,4 +1,4 @@
-//! Shows messages without status to the subscribers of this shard: QoS 0 messages, and pushes for best-effort subscribers.
+//! Delivers messages without status to this shard's subscribers: QoS 0 messages, and best-effort copies of pushes.
 
 use cluster_proto::{EdgeMs, PushId, TerminalNo, TerminalSet, link::Order};
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, OfferResult};
@@ -11,8 +11,8 @@ use crate::{
 };
 
 impl<T: Transport> Shard<T> {
-    /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
-    /// A target gets it with status, even if the subscription that put it into the audience has ended since.
+    /// Delivers a push to the best-effort subscribers, which are not in its audience because only this edge knows them.
+    /// Skips the targets, which get the push with status even if the subscription that selected them has since ended.
     pub(super) fn show_best_effort(
         &mut self,
         push: PushId,
@@ -40,8 +40,8 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Takes a message for every matching subscriber of this shard; needs neither leader nor lease. It waits for others
-    /// on its topic, at most until the end of the batch.
+    /// Adds a message to the burst, which is delivered by the end of the batch at the latest, to every matching
+    /// subscriber of this shard. This needs neither a leader nor a lease.
     pub(super) fn gather(&mut self, message: Transient) {
         if !self.burst.takes(&message) {
             self.show_burst();
@@ -49,13 +49,13 @@ impl<T: Transport> Shard<T> {
         self.burst.push(message);
     }
 
-    /// Shows what was gathered; more may follow in this batch.
+    /// Delivers the burst without writing to the sockets, because more output may follow in this batch.
     pub(super) fn show_burst(&mut self) {
         self.show_burst_and(|_, _| {});
     }
 
-    /// Shows what was gathered at the end of a batch: each subscriber is written to at once, while its bytes are in the
-    /// processor's cache and their buffer can serve the next.
+    /// Delivers the burst at the end of a batch. Each subscriber's socket is written immediately, while the bytes are
+    /// in the processor's cache, so the next subscriber can reuse the buffer.
     pub(super) fn show_last_burst(&mut self) {
         self.show_burst_and(Self::write);
     }
@@ -74,7 +74,7 @@ impl<T: Transport> Shard<T> {
         self.burst = burst;
     }
 
-    /// Shows messages on one topic to every matching subscriber of this shard, once; `then` follows for each.
+    /// Delivers messages on one topic once to each matching subscriber, and calls `then` after each subscriber.
     fn show_all(&mut self, messages: &[Transient], mut then: impl FnMut(&mut Self, u32)) {
         let Some(first) = messages.first() else { return };
         let slots = self.subscriptions.matching(first.place(), Matching::Any);
@@ -85,8 +85,8 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Queues messages on one topic for the subscriptions that are being committed. Only one with a position can be known
-    /// to follow a commit.
+    /// Queues messages on one topic for the subscriptions that are being committed. Only a message with a log position
+    /// can be known to follow the commit, so the others are skipped.
     fn show_to_pending(&mut self, messages: &[Transient]) {
         for message in messages.iter().filter(|message| message.untracked.order.is_set()) {
             let slots = self.subscriptions.matching(message.place(), Matching::Pending);
@@ -95,7 +95,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Shows a message to members of shares.
+    /// Delivers a message to these members of shared subscriptions.
     pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
         let message = [message];
         for no in members {
@@ -164,7 +164,7 @@ impl<T: Transport> Shard<T> {
 
     fn room_to_show(&mut self, slot: u32) -> usize {
         match self.room_below(TRANSIENT_ROOM, slot) {
-            // What came in one batch may be more than that, for a terminal that reads as fast as it can.
+            // One batch can exceed the room even if the terminal keeps up, so write before dropping anything.
             0 => {
                 self.write(slot);
                 self.room_below(TRANSIENT_ROOM, slot)

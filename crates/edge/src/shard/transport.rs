@@ -20,10 +20,10 @@ pub trait Transport {
     /// Appends what has arrived, up to `len_max` bytes or a little more. `Ok(0)` is the end of the stream.
     fn try_read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize>;
 
-    /// Writes what fits. The caller must offer the rest again before anything else.
+    /// Writes as much as fits. The next call must begin with the unwritten rest.
     fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize>;
 
-    /// Ends the direction towards the terminal, after everything was written.
+    /// Shuts down the write half. Called after all output has been written.
     fn shutdown(&mut self);
 
     /// Returns whether a read may make progress. If not, the connection must be woken when that changes.
@@ -47,7 +47,7 @@ pub trait Transport {
         None
     }
 
-    /// Returns the bytes of TLS records that have arrived since the last call. A slow terminal takes long to complete one.
+    /// Returns the number of TLS bytes received since the last call, which shows progress within an incomplete record.
     fn take_encrypted(&mut self) -> usize {
         0
     }
@@ -57,7 +57,7 @@ pub trait Transport {
         false
     }
 
-    /// Writes those bytes. Returns `WouldBlock` if some are left.
+    /// Writes the buffered bytes. Returns `WouldBlock` if some remain.
     fn try_flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -70,7 +70,7 @@ pub trait Transport {
     /// Sends the closing message of TLS or WebSocket, if there is room.
     fn close(&mut self) {}
 
-    /// Returns whether there is no such closing message.
+    /// Returns whether the transport has no closing message, as with plain TCP.
     fn is_plain(&self) -> bool {
         true
     }

@@ -2,11 +2,11 @@
 
 use cluster_proto::EdgeMs;
 
-/// One turn of the wheel, in ticks. A later deadline waits in the last bucket and is looked at again there.
+/// The number of buckets. A deadline beyond them fires early, from the last bucket, and is then armed again.
 const TICKS: usize = 256;
 
-/// Buckets of keys by second. An entry only says *look at this connection then*: the connection's own deadline
-/// decides. So activity that moves a deadline back costs nothing, and nothing is ever removed early.
+/// One bucket of keys per tick. An entry only prompts the shard to check the connection's own deadline, so postponing a
+/// deadline costs nothing, and entries are never cancelled.
 #[derive(Debug)]
 pub(crate) struct Wheel<K> {
     buckets: Vec<Vec<K>>,
@@ -20,7 +20,7 @@ impl<K> Wheel<K> {
         Self { buckets: (0..TICKS).map(|_| Vec::new()).collect(), tick_ms, tick: now_ms.0 / tick_ms }
     }
 
-    /// Looks at `key` at or soon after `at_ms`. Answers the time it will be looked at.
+    /// Schedules `key` for the first tick at or after `at_ms`, within one turn of the wheel. Returns that tick's time.
     pub(crate) fn arm(&mut self, key: K, at_ms: EdgeMs) -> EdgeMs {
         let wanted = at_ms.0.div_ceil(self.tick_ms);
         let tick = wanted.clamp(self.tick, self.tick + TICKS as u64 - 1);
@@ -33,11 +33,11 @@ impl<K> Wheel<K> {
         self.buckets.iter().map(Vec::len).sum()
     }
 
-    /// The keys to look at now.
+    /// Removes and returns the keys that are due.
     pub(crate) fn advance(&mut self, now_ms: EdgeMs) -> Vec<K> {
         let mut due = Vec::new();
         let upto = now_ms.0 / self.tick_ms;
-        // A long pause (a suspended machine) turns the wheel once, not once per second it slept.
+        // After a long pause, such as a suspended machine, each bucket is visited only once.
         let turns = (upto + 1).saturating_sub(self.tick).min(TICKS as u64);
         for i in 0..turns {
             due.append(&mut self.buckets[(self.tick + i) as usize % TICKS]);

@@ -1,7 +1,7 @@
 //! Looks up metadata and recalls at the leader. An edge whose clients never ask for them sends nothing.
 //!
-//! Metadata is not cached, because it also says whether the push has been recalled. The position among the recalls
-//! outlives the link, so that terminals that stay connected miss none.
+//! Metadata is not cached, because it also says whether the push has been recalled. The position in the sequence of
+//! recalls is kept across links, so that terminals that stay connected miss none.
 
 mod profiles;
 mod queue;
@@ -22,14 +22,14 @@ use self::{
 use super::{bindings::Bindings, context::Context, link::Link};
 use crate::messages::{ShownList, ToShard};
 
-/// The most lookups of each kind that wait for the leader, whose thread serves them.
+/// The maximum number of unanswered lookups of each kind. The leader serves them on its own thread.
 const UNDER_WAY_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
     /// The shards that wait for each push's metadata. Bounded by the sessions' queues.
     awaited: BTreeMap<PushId, Vec<u16>>,
-    /// Those of the pushes that were not requested on this link.
+    /// The pushes in `awaited` that have not been requested on this link.
     unsent: VecDeque<PushId>,
     metadata_under_way: usize,
     /// The metadata that the leader has sent for the next frame with pushes.
@@ -37,7 +37,7 @@ pub(super) struct Lookups {
     pub(super) profiles: Profiles,
     pub(super) values: Values,
     shown: Queue<ShownList>,
-    /// The leader responds in this order.
+    /// The batches of unanswered lookups, in the order in which the leader responds.
     shown_under_way: VecDeque<Vec<ShownList>>,
     /// Set once a client has asked for metadata.
     watch: Option<RecallWatch>,
@@ -45,7 +45,7 @@ pub(super) struct Lookups {
 
 #[derive(Debug, Default)]
 struct RecallWatch {
-    /// The position up to which the shards have been told.
+    /// The position up to which recalls have been passed to the shards.
     after: Option<u64>,
     is_requested: bool,
 }

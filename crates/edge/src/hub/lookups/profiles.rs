@@ -1,6 +1,6 @@
 //! Sends the languages and time zones that terminals report to the leader.
 //!
-//! One batch is under way at a time. That keeps a terminal's reports in order, and bounds the log writes of an edge.
+//! Only one batch is in flight at a time. That keeps a terminal's reports in order, and bounds an edge's log writes.
 
 use cluster_proto::{
     AppId, Level, TerminalNo,

@@ -1,4 +1,4 @@
-//! Limits and queues what terminals ask the leader to look up. Apps take turns.
+//! Rate limits and queues the lookups that terminals request from the leader. Apps are served round-robin.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +7,7 @@ use fabric_core::token_bucket::{Rate, TokenBucket};
 
 const TERMINAL_PER_S: u64 = 1;
 const TERMINAL_BURST: u64 = 32;
-/// The most requests of one app that wait, each of up to about 1 KiB. Further ones are refused.
+/// The maximum number of queued requests per app, each of up to about 1 KiB. Further ones are refused.
 const QUEUED_PER_APP_MAX: usize = 32 * 1024;
 /// Full buckets are removed this often.
 const SWEEP_EVERY_MS: u64 = 1_000;
@@ -25,7 +25,7 @@ pub(super) struct Queue<R> {
     by_app: BTreeMap<AppId, VecDeque<R>>,
     /// The keys of `by_app`, in the order of their turns.
     turns: VecDeque<AppId>,
-    /// By terminal, so that reconnecting gains nothing.
+    /// The token buckets. They are kept per terminal, so that reconnecting does not reset the limit.
     buckets: BTreeMap<TerminalNo, TokenBucket>,
     sweep_at_ms: u64,
 }

@@ -18,9 +18,9 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(in crate::hub) struct Values {
-    /// Bounded by the connections, each of which asks only for the front of its queue.
+    /// The unsent requests. Each connection has at most one, for the push at the front of its queue.
     queue: Queue<ValuesRequest>,
-    /// The leader responds in this order.
+    /// The batches of unanswered lookups, in the order in which the leader responds.
     under_way: VecDeque<Vec<ValuesRequest>>,
 }
 

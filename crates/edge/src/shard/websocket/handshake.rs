@@ -2,33 +2,31 @@
 
 use tungstenite::handshake::derive_accept_key;
 
-/// Where MQTT is served.
 const PATH: &str = "/mqtt";
-/// Subprotocols, ours first: clients name `mqtt` [MQTT-6.0.0-3], those of MQTT 3.1 sometimes the other alone.
+/// The subprotocols in order of preference. Clients must offer `mqtt` [MQTT-6.0.0-3], but some for MQTT 3.1 do not.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
-/// Longest request. Browsers send cookies.
+/// The maximum request length, which leaves room for a browser's cookies.
 const LEN_MAX: usize = 8 * 1024;
 const HEADERS_MAX: usize = 64;
 const END: &[u8] = b"\r\n\r\n";
 
-/// A request as far as it has come.
+/// The bytes of a request that have arrived so far.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Request {
     bytes: Vec<u8>,
 }
 
-/// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{status}: {why}")]
 pub(in crate::shard) struct Refused {
     status: &'static str,
-    /// A header that must go with the status, or empty.
+    /// The header lines that go with the status, if any.
     header: &'static str,
     why: &'static str,
 }
 
 impl Refused {
-    /// For a client behind a trusted proxy. If the edge only closed the connection, the proxy would consider the edge down.
+    /// Refuses a client behind a trusted proxy, which would consider the edge down if it only closed the connection.
     pub(in crate::shard) const TOO_MANY: Self = Self {
         status: "429 Too Many Requests",
         header: "Retry-After: 1\r\nAccess-Control-Allow-Origin: *\r\n",
@@ -39,7 +37,6 @@ impl Refused {
         Self { status: "400 Bad Request", header: "", why }
     }
 
-    /// What the client is told.
     pub(in crate::shard) fn response(self) -> Vec<u8> {
         let Self { status, header, why } = self;
         let len = why.len() + 1;
@@ -63,9 +60,9 @@ impl Request {
         self.complete().filter(|_| target.starts_with(b"/inbox"))
     }
 
-    /// Takes what came; answers once the request is complete.
+    /// Appends received bytes. Returns the response or refusal once the request is complete or too long.
     pub(in crate::shard) fn push(&mut self, bytes: &[u8]) -> Option<Result<Vec<u8>, Refused>> {
-        // Looked for where it can be new, so that a request in single bytes is not read again and again.
+        // Search only where a new match is possible, so that a request in single bytes takes linear time.
         let from = self.bytes.len().saturating_sub(END.len() - 1);
         self.bytes.extend_from_slice(bytes);
         let end = self.bytes[from..].windows(END.len()).position(|four| four == END);
@@ -84,7 +81,7 @@ impl Request {
     }
 }
 
-/// The answer to a complete request.
+/// Validates a complete request, and returns the response.
 fn answer(request: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut parsed = httparse::Request::new(&mut headers);
@@ -129,7 +126,6 @@ fn answer(request: &[u8]) -> Result<Vec<u8>, Refused> {
     .into_bytes())
 }
 
-/// Sixteen bytes in base64.
 fn is_key(key: &str) -> bool {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     STANDARD.decode(key).is_ok_and(|bytes| bytes.len() == 16)
@@ -143,7 +139,7 @@ impl Headers<'_> {
         self.0.iter().filter(same).filter_map(|header| std::str::from_utf8(header.value).ok())
     }
 
-    /// Whether a list in one of these headers has the word.
+    /// Returns whether a header called `name` has `word` in its comma-separated list, ignoring case.
     fn has(&self, name: &str, word: &str) -> bool {
         self.named(name).flat_map(|value| value.split(',')).any(|part| part.trim().eq_ignore_ascii_case(word))
     }

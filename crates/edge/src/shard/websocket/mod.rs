@@ -22,7 +22,7 @@ use tungstenite::protocol::frame::{
 
 pub(super) use self::handshake::{Refused, Request};
 
-/// Two bytes, a length of eight, a mask of four.
+/// Two fixed bytes, eight for the extended length, and four for the mask.
 const HEADER_LEN_MAX: usize = 14;
 /// [RFC 6455, 5.5]
 const CONTROL_LEN_MAX: u64 = 125;
@@ -30,16 +30,16 @@ const CONTROL_LEN_MAX: u64 = 125;
 /// The WebSocket of one connection, from the end of its handshake.
 #[derive(Debug)]
 pub(super) struct WebSocket {
-    /// Longest frame taken.
+    /// The maximum payload length of a received frame.
     frame_len_max: u64,
     input: Input,
-    /// A message goes on with the next data frame.
+    /// Whether the next data frame must continue a fragmented message.
     in_message: bool,
-    /// Header or control frame that the socket has not taken yet.
+    /// The unwritten bytes of a frame header or a control frame.
     head: Vec<u8>,
-    /// Bytes of the frame begun that the socket has not taken yet. Nothing else may be written between.
+    /// The number of unwritten payload bytes of the current frame. No other frame may be written before them.
     out_left: usize,
-    /// To be sent before the next frame. A newer one replaces it: only the last ping has to be answered.
+    /// The payload of the pong to send before the next frame. Only the latest ping has to be answered.
     pong: Option<Vec<u8>>,
     is_closing: bool,
     has_ended: bool,
@@ -71,15 +71,15 @@ impl WebSocket {
         }
     }
 
-    /// The peer has said good-bye: nothing follows.
+    /// Returns whether the input has ended, with a Close frame or a protocol error.
     pub(super) fn has_ended(&self) -> bool {
         self.has_ended
     }
 
     // ------------------------------------------------------------ reading
 
-    /// Turns what came into bytes of MQTT, at the front of `bytes`; answers how many. Control frames are answered. An
-    /// error is a broken rule, and the peer is told which.
+    /// Decodes frames in place, moves their payload to the front of `bytes`, and returns its length. Queues the
+    /// responses to control frames. On a protocol violation, queues a Close frame with its code and returns an error.
     pub(super) fn decode(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let (mut read, mut written) = (0, 0);
         while read < bytes.len() && !self.has_ended {
@@ -107,7 +107,7 @@ impl WebSocket {
         Ok(written)
     }
 
-    /// Takes bytes of a header; answers how many.
+    /// Reads all or part of a frame header, and returns the number of bytes consumed.
     fn read_header(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Input::Header { bytes: known, len } = &mut self.input else { return Ok(0) };
         let before = *len;
@@ -169,7 +169,7 @@ impl WebSocket {
         Ok(())
     }
 
-    /// Acts on a control frame that is complete.
+    /// Handles the current control frame, if it is complete.
     fn finish_control(&mut self) {
         let Input::Control { left: 0, .. } = self.input else { return };
         let Input::Control { opcode, mut mask, mut payload, .. } =
@@ -181,7 +181,7 @@ impl WebSocket {
         match opcode {
             Control::Ping => self.pong = Some(payload),
             Control::Close => {
-                // The code comes back [RFC 6455, 5.5.1]; the reason is nobody's business.
+                // Echo the status code [RFC 6455, 5.5.1], but not the reason.
                 payload.truncate(2);
                 if payload.len() < 2 {
                     payload.clear();
@@ -195,8 +195,8 @@ impl WebSocket {
 
     // ------------------------------------------------------------ writing
 
-    /// Writes as much of `bytes` as `write` takes; answers how much. What is not taken has to come again: a frame that
-    /// was begun promises it. `write` gets a head that belongs before the bytes, and answers for both together.
+    /// Writes `bytes` as a binary frame, and returns how many were written. The next call must begin with the rest,
+    /// which the frame's header has announced. `write` gets a prefix and the payload, and returns their total written.
     pub(super) fn write(
         &mut self,
         bytes: &[u8],
@@ -216,13 +216,13 @@ impl WebSocket {
         self.take_head(of_head);
         let of_payload = taken - of_head;
         self.out_left -= of_payload;
-        // The head alone is no progress for the caller, who tries again until the socket blocks.
+        // No payload was written. `Interrupted` makes the caller retry until the socket blocks.
         if of_payload == 0 { Err(io::ErrorKind::Interrupted.into()) } else { Ok(of_payload) }
     }
 
-    /// Writes what is not payload and waits. `WouldBlock` when some is left.
+    /// Writes the pending header and control frames. Returns `WouldBlock` if some bytes remain.
     pub(super) fn flush(&mut self, mut write: impl FnMut(&[u8]) -> io::Result<usize>) -> io::Result<()> {
-        // A pong waits until what is before it has left: a newer one takes its place meanwhile.
+        // A pong is encoded only after the earlier bytes are written, so that a newer one can replace it until then.
         while self.wants_write() {
             if self.head.is_empty() {
                 self.put_pong();
@@ -236,7 +236,7 @@ impl WebSocket {
         Ok(())
     }
 
-    /// Whether something waits that [`WebSocket::flush`] would write.
+    /// Returns whether [`WebSocket::flush`] has anything to write.
     pub(super) fn wants_write(&self) -> bool {
         !self.head.is_empty() || (self.pong.is_some() && self.out_left == 0)
     }
@@ -250,13 +250,13 @@ impl WebSocket {
         is_idle
     }
 
-    /// Says good-bye after what was begun; nothing may be written after it.
+    /// Queues a Close frame, after which no data may be written.
     pub(super) fn close(&mut self, code: CloseCode) {
         self.close_with(&u16::from(code).to_be_bytes());
     }
 
     fn close_with(&mut self, payload: &[u8]) {
-        // Inside a frame it cannot be said: the connection ends without.
+        // A Close frame cannot be sent in the middle of a data frame, so the connection then ends without one.
         if self.is_closing || self.out_left > 0 {
             return;
         }
@@ -293,7 +293,7 @@ impl WebSocket {
     }
 }
 
-/// Removes the mask, which is turned to where the next byte begins.
+/// Unmasks `bytes`, and rotates `mask` so that it lines up with the next byte.
 fn unmask(bytes: &mut [u8], mask: &mut [u8; 4]) {
     let wide = u64::from_ne_bytes([mask[0], mask[1], mask[2], mask[3], mask[0], mask[1], mask[2], mask[3]]);
     let (chunks, rest) = bytes.as_chunks_mut::<8>();

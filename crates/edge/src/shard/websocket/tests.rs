@@ -15,7 +15,7 @@ use super::*;
 
 const FRAME_LEN_MAX: u64 = 1 << 20;
 
-/// What a client has written, and what it is to read.
+/// An in-memory connection for the client.
 #[derive(Debug, Default)]
 struct Wire {
     to_server: Vec<u8>,
@@ -46,7 +46,7 @@ fn client() -> Client<Wire> {
     Client::from_raw_socket(Wire::default(), Role::Client, Some(WebSocketConfig::default()))
 }
 
-/// A frame as a client sends it.
+/// Returns a masked frame, as a client sends it.
 fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
     let mask = [0xA5, 0x00, 0xFF, 0x3C];
     let mut frame = vec![first];
@@ -62,7 +62,6 @@ fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Decodes what comes in pieces of `len`.
 fn decode(socket: &mut WebSocket, bytes: &[u8], len: usize) -> io::Result<Vec<u8>> {
     let mut decoded = Vec::new();
     for piece in bytes.chunks(len.max(1)) {
@@ -73,7 +72,7 @@ fn decode(socket: &mut WebSocket, bytes: &[u8], len: usize) -> io::Result<Vec<u8
     Ok(decoded)
 }
 
-/// What the socket sends besides payload.
+/// Flushes the socket, and returns the bytes written.
 fn flushed(socket: &mut WebSocket) -> Vec<u8> {
     let mut sent = Vec::new();
     let write = |bytes: &[u8]| {
@@ -84,7 +83,7 @@ fn flushed(socket: &mut WebSocket) -> Vec<u8> {
     sent
 }
 
-/// The close code of a broken rule.
+/// Decodes invalid frames, and returns the close code that the server sends.
 fn broken(bytes: &[u8]) -> u16 {
     let mut socket = WebSocket::new(FRAME_LEN_MAX);
     decode(&mut socket, bytes, 3).expect_err("a broken rule");
@@ -127,7 +126,7 @@ proptest! {
                 let mut ping = frame(0x89, b"are you there");
                 socket.decode(&mut ping).expect("ping");
             }
-            // The last rounds take everything.
+            // The last rounds have no write limit.
             let mut budget = if round < 900 { *budgets.next().expect("endless") } else { usize::MAX };
             let wire = &mut client.get_mut().to_client;
             let mut take = |bytes: &[u8]| {
@@ -232,7 +231,7 @@ fn pings_of_a_client_that_never_reads_cost_one_pong() {
     let payloads: Vec<[u8; 125]> = (0..100).map(|i| [i; 125]).collect();
     for payload in &payloads {
         assert_eq!(server.decode(&mut frame(0x89, payload)).unwrap(), 0);
-        // The first bytes still find room.
+        // The socket accepts only the first byte.
         let flushed = server.flush(|head| match sent.len() {
             0 => {
                 sent.push(head[0]);
