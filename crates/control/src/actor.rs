@@ -1,11 +1,11 @@
 //! The task that owns the leader's state while this node is the Raft leader, and executes the leader's actions.
 //!
-//! With a single owner, presence and dispatch need no locks, and decisions are made in the order of events. The state is
-//! created when the node gains leadership and dropped when it loses it. The links are then closed, and the edges find the
-//! new leader.
+//! With a single owner, presence and dispatch need no locks, and decisions are made in the order of events. The state
+//! is created when the node gains leadership and dropped when it loses it. The links are then closed, and the edges
+//! find the new leader.
 //!
-//! The task works in turns of bounded size. A turn takes some events from one queue, responds to the heartbeats, does one
-//! step of each kind of long work, and carries out the resulting actions.
+//! The task works in turns of bounded size. A turn takes some events from one queue, responds to the heartbeats, does
+//! one step of each kind of long work, and carries out the resulting actions.
 
 mod service_gaps;
 mod session_queue;
@@ -59,45 +59,45 @@ use crate::{
     relay::Relays,
 };
 
-/// Heartbeats waiting for the leader. When full, readers of control streams wait.
+/// The capacity of the heartbeat queue. When it is full, the readers of control streams wait.
 const HEARTBEATS_MAX: usize = 1_024;
-/// Other control frames of links waiting for the leader: about what a hundred edges with 20,000 terminals each say when
-/// all resume at once. When full, their readers wait, and heartbeats behind them.
+/// The capacity of the queue for other control frames: about the total that 100 edges with 20,000 terminals each send
+/// when all resume at once. When it is full, the readers of control streams wait, which delays heartbeats too.
 const CONTROL_MAX: usize = 4_096;
-/// Session requests waiting for the leader. When full, the readers of session streams wait.
+/// The capacity of each queue of session requests. When one is full, the readers of session streams wait.
 const SESSIONS_MAX: usize = 4_096;
-/// Everything else that edges ask and tell. When full, link readers wait: edges feel it as back-pressure on their lanes.
+/// The capacity of the queue for all other frames. When it is full, readers wait, which applies back-pressure to edges.
 const WORK_MAX: usize = 16 * 1024;
-/// While this many of the leader's calls to the log are under way, or calls of this many bytes, it takes no commands from
-/// edges. Both are well within the proposer's reserve, so its queue refuses none.
+/// The limits on pending proposals, as a count and in bytes. At either limit, the actor takes no commands from edges.
+/// Both are well within the proposer's reserve, so its queue refuses no proposal.
 const PROPOSED_MAX: (usize, usize) = (8 * 1024, 24 * 1024 * 1024);
-/// Questions of the API waiting for the leader; when full, callers wait.
+/// The capacity of the queue for API requests. When it is full, callers wait.
 const QUESTIONS_MAX: usize = 1_024;
-/// A turn that takes longer is logged, and a majority that has not answered for longer is logged and asked: edges give up
-/// their links after 1.5 s without an answer.
+/// A turn that takes longer is logged. A quorum that is silent for longer is logged, and probed with a log entry. Edges
+/// drop their links after 1.5 s without a response.
 const SLOW: Duration = Duration::from_millis(750);
-/// A majority that is slow again after so long is news again.
+/// After this long without a probe, the throttle of the warning about a slow quorum is reset.
 const SLOW_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
-/// How long ago a majority answered is looked at this often.
+/// How often the age of the quorum's last response is checked.
 const LOOK_AT_MAJORITY_EVERY: Duration = Duration::from_millis(250);
 
-/// An edge said Hello on a new connection.
+/// A new link, on which an edge has sent `Hello`.
 #[derive(Debug)]
 pub(crate) struct Opened(pub(crate) LinkId, pub(crate) LinkSender, pub(crate) Hello);
 
-/// Where links and the API reach the actor.
+/// The senders through which links and the API reach the actor.
 #[derive(Clone, Debug)]
 pub(crate) struct ActorHandle {
-    /// A queue of its own: behind the reports of other edges, an edge would be declared dead before it is greeted.
+    /// New links. Queued behind other edges' reports, an edge could be declared dead before its `Hello` is handled.
     pub(crate) opened: mpsc::Sender<Opened>,
-    /// What edges say on their control streams, and that their connections are gone.
+    /// Control frames other than heartbeats, and notices of closed links.
     pub(crate) links: mpsc::Sender<Event>,
-    /// They get their responses in every turn.
+    /// Heartbeats. Every turn drains this queue.
     heartbeats: mpsc::Sender<Event>,
-    /// What comes on the other streams, in a queue of its own: behind thousands of terminals that connect at once, a
-    /// heartbeat would be answered too late, and its edge would give up the link and begin again.
+    /// Frames of the remaining streams. They are queued separately, because a heartbeat behind a burst of them would
+    /// get its response too late, and its edge would drop the link.
     pub(crate) work: mpsc::Sender<Event>,
-    /// The writes of the session streams, which wait while the log has enough of them.
+    /// The writes of the session streams, which wait while too many proposals are pending.
     pub(crate) sessions: mpsc::Sender<Write>,
     /// The other requests of the session streams, which may overtake the writes.
     pub(crate) reads: mpsc::Sender<Event>,
@@ -107,7 +107,7 @@ pub(crate) struct ActorHandle {
 }
 
 impl ActorHandle {
-    /// An edge said something on its control stream. An error means that the node is stopping.
+    /// Queues a frame from an edge's control stream. An error means that the node is stopping.
     pub(crate) async fn control(&self, link: LinkId, frame: EdgeControl) -> anyhow::Result<()> {
         let is_heartbeat = matches!(frame, EdgeControl::Heartbeat { .. });
         let event = Event::Control(link, frame);
@@ -135,19 +135,19 @@ pub(crate) struct Actor {
     reads: TurnQueue<Event>,
     questions: mpsc::Receiver<Question>,
     leadership: watch::Receiver<Leadership>,
-    /// Verifies the API's callers; follows the tables on every member.
+    /// The keys that verify API callers. Every member keeps them in step with its tables.
     keyring: Keyring,
     live_traces: LiveTraces,
     relays: Relays,
-    /// Of the revocations in it.
+    /// The version of the revocations in `keyring`.
     revocations_version: u64,
     leading: Option<Leading>,
-    /// By the clock that counts while the machine sleeps: what a majority answered before is old after it.
+    /// The start time, on a clock that counts during suspend so that a quorum's confirmation ages then too.
     started_ms: u64,
-    /// When it last looked at heartbeats.
+    /// When the heartbeat queue was last drained.
     looked: Instant,
     looked_at_majority: Instant,
-    /// An entry that a slow majority is to answer. One at a time: a leader that is cut off gets no answer at all.
+    /// The pending probe of a slow quorum. There is at most one, because a partitioned leader's probes never commit.
     asking: Option<JoinHandle<()>>,
     asked_at: Option<Instant>,
     slow: LogThrottle,
@@ -155,14 +155,14 @@ pub(crate) struct Actor {
     meter: TurnMeter,
 }
 
-/// What exists only while this node leads.
+/// The state that exists only while this node is the leader.
 struct Leading {
     term: u64,
     leader: Leader,
-    /// Each with its edge.
+    /// The edge and the outbound queues of each link.
     links: BTreeMap<LinkId, (NodeId, LinkSender)>,
     proposals: Proposals,
-    /// About how many bytes the calls in `proposals` have.
+    /// The approximate size of the commands in `proposals`.
     proposed_bytes: Arc<AtomicUsize>,
     /// Where [`tables::Tables::weigh_filters`] continues, until it has read all filters.
     unweighed_filters: Option<Vec<u8>>,
@@ -228,7 +228,7 @@ impl Actor {
         (actor, handle)
     }
 
-    /// Runs until every handle is gone.
+    /// Runs until every handle is dropped.
     pub(crate) async fn run(mut self) {
         let mut ticks = Ticks::new(Duration::from_millis(TICK_MS));
         self.follow_leadership();
@@ -242,7 +242,7 @@ impl Actor {
                 has_room && self.leading.as_ref().is_none_or(|it| it.leader.takes_session_requests());
             let queued = self.effects.len() + self.work.len() + self.reads.len() + self.links.len();
             if has_steps || queued > 0 || !self.sessions.is_empty() {
-                // The local links run on this thread, and take what was dispatched while the processor's cache has it.
+                // Let the local links on this thread take the dispatched frames while they are still in the CPU cache.
                 yield_now().await;
             }
             tokio::select! {
@@ -334,8 +334,8 @@ impl Actor {
         self.handle(Event::Tick);
     }
 
-    /// What is due in every turn, however much else there is to do: edges whose heartbeats are not answered in time give
-    /// up their links, all of them at once, and have more to ask when they are back.
+    /// Responds to the queued heartbeats. This runs in every turn regardless of load, because edges that get no
+    /// response in time all drop their links at once, and their resumes add more load.
     fn keep_links(&mut self) {
         let turn = std::mem::replace(&mut self.looked, Instant::now()).elapsed();
         if turn > SLOW && self.leading.is_some() {
@@ -350,10 +350,10 @@ impl Actor {
         }
     }
 
-    /// Answered only by who led a moment ago.
+    /// Handles a heartbeat. The leader responds only if a quorum has recently confirmed its leadership.
     fn heartbeat(&mut self, heartbeat: Event) {
         let term = self.leading.as_ref().map(|leading| leading.term);
-        // Read first: if this process is stopped before the answer is looked up, that says nothing of the time after it.
+        // Read the clock first, so that a pause of this process cannot make the confirmation look more recent.
         let now_ms = self.mono_ms();
         if let Some((_, ago)) = self.group.last_led().filter(|(led, _)| Some(*led) == term) {
             self.handle(Event::Confirmed(now_ms.saturating_sub(ago.as_millis() as u64)));
@@ -361,8 +361,8 @@ impl Actor {
         self.handle(heartbeat);
     }
 
-    /// Without proof that this node leads no heartbeat is answered. openraft gives up on its own heartbeats after 50 ms; an
-    /// entry of the log is answered however late.
+    /// Proposes an empty entry if the quorum is slow, because edges get no heartbeat responses without proof of
+    /// leadership. openraft times out its own heartbeats after 50 ms, but accepts a late response to an entry.
     fn ask_majority(&mut self) {
         if self.leading.is_none() || self.looked_at_majority.elapsed() < LOOK_AT_MAJORITY_EVERY {
             return;
@@ -386,7 +386,7 @@ impl Actor {
             let group = self.group.clone();
             // Health: reported as `Kind::Peer`.
             self.asking = Some(tokio::spawn(async move {
-                // That it is answered is all it is for.
+                // Only the quorum's acknowledgement matters, not the result.
                 let _ = group.propose(Command::own(CommandBody::Nothing)).await;
             }));
         }
@@ -402,9 +402,9 @@ impl Actor {
 
     fn ask(&mut self, question: Question) {
         match question {
-            // Certainly not done; a question that is dropped later may be.
+            // Report that nothing was proposed. A dropped `reply` would mean that the outcome is unknown.
             Question::Cancel(.., reply) | Question::LogOut(.., reply) if self.leading.is_none() => {
-                // A caller that left needs no answer.
+                // The caller may have stopped waiting.
                 let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
             }
             question => self.handle(Event::Ask(question)),
@@ -423,7 +423,7 @@ impl Actor {
                 "this node is no longer the leader; closing the links to all edges"
             );
         }
-        // After a restart of all nodes it may not know yet what has expired; the next tick looks again.
+        // After a restart of all nodes, the log time may not be established yet. The next tick checks again.
         if is_leader && self.group.knows_time() {
             tracing::info!(term, "this node is the leader; waiting for edges to resume");
             let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());
@@ -481,7 +481,7 @@ impl Actor {
         self.take_queued(|actor| &mut actor.effects, Self::effects).await;
     }
 
-    /// Handles what a queue holds now, in turns of its own.
+    /// Handles the items that are in a queue now, in separate turns.
     async fn take_queued<T: Weighed>(
         &mut self,
         queue: fn(&mut Self) -> &mut TurnQueue<T>,
@@ -520,7 +520,7 @@ impl Actor {
         self.handle_at(self.now(), event);
     }
 
-    /// What has come together, with one look at the clocks.
+    /// Handles a batch of events, reading the clocks only once.
     fn handle_all(&mut self, events: impl Iterator<Item = Event>) {
         let now = self.now();
         events.for_each(|event| self.handle_at(now, event));
@@ -561,7 +561,7 @@ impl Actor {
         self.handle_all(answers.into_iter().map(|(token, result)| Event::Applied(token, result)));
     }
 
-    /// Revocations first: without keys no token is taken.
+    /// Updates the keyring from the tables. Revocations come first, so that a new key never accepts a revoked token.
     fn follow_keys(&mut self) {
         let tables = self.group.tables();
         let version = tables.revocations_version();
@@ -571,7 +571,7 @@ impl Actor {
         self.keyring.replace(tables.public_keys());
     }
 
-    /// Carries out what the leader decided, in order; proposals are entered before anything else happens.
+    /// Carries out the leader's actions in order. Its commands enter the proposer's queue before the next event.
     fn carry_out(&mut self) {
         let Some(leading) = &mut self.leading else { return };
         let actions = leading.leader.take_actions();
@@ -651,8 +651,8 @@ impl Leading {
             Action::EndDetour(_) | Action::Propose(..) | Action::ProposeResolved(..) => return,
         };
         if !sent {
-            // A full queue is an edge that cannot keep up: it resumes, and gets what it lacks from the tables. The
-            // reader of the connection reports that it closed.
+            // A full queue means that the edge cannot keep up. Close the link, so that the edge resumes and catches up
+            // from the tables. The connection's reader reports the close.
             self.links.remove(&link);
         }
     }
@@ -676,7 +676,7 @@ impl Leading {
             Action::Deliver(link, frame) if let Some((edge, sender)) = self.links.get_mut(link) => {
                 let waves = tracer.delivered(*edge, frame);
                 for wave in waves.into_iter().filter(|_| sender.caller.level >= Level::V0_2) {
-                    // Where it finds no room the frame itself finds none, and the link is closed.
+                    // If the queue is full, sending the frame itself fails too, which closes the link.
                     sender.deliver.try_send(wave);
                 }
             }
@@ -684,7 +684,7 @@ impl Leading {
         }
     }
 
-    /// True also for a link that is gone already: there is nothing to close.
+    /// Calls `send` on a link and returns its result. Returns `true` for a link that is gone, which needs no closing.
     fn with(&mut self, link: LinkId, send: impl FnOnce(&mut LinkSender) -> bool) -> bool {
         self.links.get_mut(&link).is_none_or(|(_, sender)| send(sender))
     }

@@ -8,29 +8,29 @@ use cluster_proto::{
     link::{ListenerKind, NodeAddresses},
 };
 
-/// What the leader knows of a terminal and a push.
+/// The leader's view of one push to one terminal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
     /// The edge the terminal is connected to.
     pub edge: Option<NodeId>,
-    /// That edge may hold the push, not answered.
+    /// Whether that edge may have the push in flight.
     pub holds: bool,
-    /// Every edge has told what it holds.
+    /// Whether every edge has reported its pushes in flight.
     pub known: bool,
 }
 
-/// What the leader has in hand. Its size is that of the apps and the edges.
+/// The leader's current workload. This struct grows only with the number of apps and edges.
 #[derive(Clone, Debug)]
 pub struct Load {
     /// The last push that was dispatched.
     pub dispatched: PushId,
     /// Pushes that were handed to edges and lack receipts.
     pub pushes_in_flight: u64,
-    /// The receipts that they lack.
+    /// The number of receipts that those pushes lack.
     pub deliveries_in_flight: u64,
     /// Connected terminals with pushes that quiet hours hold.
     pub quiet_terminals: u64,
-    /// Terminals that are connected.
+    /// The number of connected terminals of each app.
     pub bindings: BTreeMap<AppId, u64>,
     /// Whether every edge has resumed, and has had time to bind the terminals that connected while it had no link.
     pub has_all_bindings: bool,
@@ -45,113 +45,113 @@ pub struct Load {
 pub struct EdgeInfo {
     /// The edge's node id.
     pub node: NodeId,
-    /// It has resumed and deliveries flow.
+    /// Whether the edge has a link and has resumed, so that it gets deliveries.
     pub linked: bool,
-    /// It is going away: no new terminals.
+    /// Whether the edge is shutting down, and accepts no new terminals.
     pub draining: bool,
-    /// Terminals with a number connected there.
+    /// The number of connected terminals that have a terminal number.
     pub terminals: u64,
-    /// The same with clients that have none.
+    /// The number of connected clients, with or without a terminal number.
     pub connected: u64,
-    /// It is linked, not drained, and does not stop.
+    /// Whether terminals may be redirected here: the edge is linked, serves a listener, and is not drained or stopping.
     pub takes_terminals: bool,
-    /// Where it is reached.
+    /// The edge's addresses.
     pub addresses: NodeAddresses,
-    /// Where terminals reach each of its listeners, `host:port`. Edges of version 0.1.0 do not say.
+    /// The public `host:port` of each listener. Edges of version 0.1.0 do not report them.
     pub listeners: Vec<(ListenerKind, String)>,
-    /// What the edge serves for ACME.
+    /// The edge's latest report for ACME.
     pub public_tls: cluster_proto::acme::PublicTlsReport,
-    /// What its link speaks.
+    /// The protocol level of the edge's link.
     pub level: Level,
-    /// As it said; those of the first version do not.
+    /// The version that the edge reported. Edges of version 0.1.0 report none.
     pub version: Option<String>,
 }
 
-/// Where a list of connected clients that are not registered continues.
+/// A cursor into the list of connected clients that are not registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnregisteredFrom {
-    /// Among those without a number, after this id.
+    /// Continue among the clients without a number, after this id.
     Named(Option<TerminalId>),
     /// Continue among the clients with a temporary number, at this number.
     Temporary(TerminalNo),
 }
 
-/// A part of that list; each client with its edge. Some may have been registered since they connected.
+/// A page of unregistered clients, each with its edge. Some may have been registered since they connected.
 #[derive(Clone, Debug)]
 pub struct UnregisteredPart {
     /// Clients without a number.
     pub named: Vec<(TerminalId, NodeId)>,
     /// Clients with a temporary number, in ascending order.
     pub temporary: Vec<(TerminalNo, NodeId)>,
-    /// Absent at the end.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<UnregisteredFrom>,
 }
 
-/// Terminals that are being moved between edges.
+/// The progress of the drains and the rebalance, which move terminals between edges.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Moves {
-    /// By node.
+    /// The drains, ordered by node id.
     pub drains: Vec<DrainInfo>,
-    /// If one is under way.
+    /// The rebalance in progress, if any.
     pub rebalance: Option<RebalanceInfo>,
     /// How many terminals a rebalance would move now.
     pub excess: u64,
 }
 
-/// A node that is drained, or stops.
+/// The progress of a node that is being drained or is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DrainInfo {
     /// The node's id.
     pub node: NodeId,
-    /// `None`: it only stops.
+    /// The drain order, or `None` if the node is stopping without one.
     pub order: Option<Order>,
-    /// Still connected there.
+    /// The number of terminals that are still connected to the node.
     pub terminals: u64,
     /// Terminals that this leader saw leave and then connect to another edge.
     pub reconnected: u64,
     /// Terminals that this leader saw leave, and that have not connected again.
     pub not_reconnected: u64,
-    /// How far it is.
+    /// The stage of the drain.
     pub state: DrainState,
 }
 
-/// How far a drain is.
+/// The stage of a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainState {
-    /// Load balancers are given time.
+    /// The edge still accepts terminals, while load balancers notice that it is not ready.
     Notice,
-    /// Terminals leave.
+    /// Terminals are being moved to other edges.
     Moving,
     /// The drain waits for this edge to link, or to be declared dead.
     Unlinked(NodeId),
-    /// It waits for places on other edges.
+    /// The drain waits for capacity on other edges.
     NoRoom,
-    /// No other edge is left, so this one serves.
+    /// Only drained edges are left, so this edge keeps serving terminals.
     Suspended,
-    /// The edge's version knows no drains.
+    /// The edge's version does not support drains.
     TooOld,
-    /// It holds no terminal, and takes none.
+    /// The edge has no terminals and accepts none.
     Drained,
 }
 
 /// A rebalance under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RebalanceInfo {
-    /// As it was ordered.
+    /// The order that started the rebalance.
     pub order: Order,
     /// The number of terminals that still have to be moved.
     pub left: u64,
 }
 
-/// Where a bridge runs, and what its edge last said.
+/// The edge that runs a bridge, and that edge's latest report on the bridge.
 #[derive(Clone, Debug)]
 pub struct BridgePlace {
     /// The terminal id of the bridge.
     pub terminal: TerminalId,
     /// The edge that the bridge is assigned to.
     pub edge: NodeId,
-    /// Absent: the edge has not told of it yet.
+    /// The bridge's state, or `None` if the edge has not reported it yet.
     pub state: Option<cluster_proto::bridge::BridgeState>,
-    /// The tables may not have it yet.
+    /// The latest report, which may not be in the tables yet.
     pub report: Option<cluster_proto::bridge::BridgeReport>,
 }

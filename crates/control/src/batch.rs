@@ -16,7 +16,7 @@ pub(crate) struct Batch {
     pub(crate) tokens: Vec<Token>,
     pub(crate) commands: Vec<Command>,
     pub(crate) bytes: usize,
-    /// Whether somebody waits for any of the commands.
+    /// Whether any of the commands is awaited, so that the batch must not wait for a later log entry.
     pub(crate) is_awaited: bool,
     weight: u64,
 }
@@ -43,7 +43,7 @@ impl Batch {
     }
 }
 
-/// About how long a command is: what carries payloads, filters or sets is counted, the rest is small.
+/// Estimates a command's size in bytes from its payloads, filters and sets. Its other fields are small.
 fn size(body: &CommandBody) -> usize {
     match body {
         CommandBody::Audited { body, .. } => 1_024 + size(body),

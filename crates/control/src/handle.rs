@@ -20,7 +20,7 @@ use crate::{
     leadership,
 };
 
-/// Cheap to clone. The questions below are answered by the leader only; elsewhere they find nobody.
+/// A handle to the control role, cheap to clone. Only the leader answers queries; on other nodes they find nothing.
 #[derive(Clone, Debug)]
 pub struct ControlHandle {
     group: ControlGroup,
@@ -32,8 +32,8 @@ pub struct ControlHandle {
 }
 
 impl ControlHandle {
-    /// The control role of a member of `group`, and its actor, which the caller runs on a thread of its choice. `keyring` is
-    /// kept up to date with the tables.
+    /// Creates the control role for a member of `group`. Returns the handle and the actor's future, which the caller
+    /// runs on a thread of its choice. The actor keeps `keyring` up to date with the tables.
     pub fn new(
         group: ControlGroup,
         effects: mpsc::Receiver<Effect>,
@@ -47,7 +47,7 @@ impl ControlHandle {
         (Self { group, actor, inboxes, leadership, relay_thread, reported_settings }, task.run())
     }
 
-    /// Has QoS 0 messages relayed on `thread`, instead of on the runtime that created the handle.
+    /// Relays QoS 0 messages on `thread`, instead of on the runtime that created the handle.
     #[must_use]
     pub fn relaying_on(self, thread: Handle) -> Self {
         Self { relay_thread: thread, ..self }
@@ -57,22 +57,22 @@ impl ControlHandle {
         &self.relay_thread
     }
 
-    /// Who leads, while there are signs of it.
+    /// Watches which node is the leader. No leader is reported without recent evidence of one.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// Returns where the reports of nodes about their own configurations are recorded.
+    /// Returns the store for the nodes' reports of their own configurations.
     pub fn reported_settings(&self) -> &ReportedSettings {
         &self.reported_settings
     }
 
-    /// The replicated group.
+    /// Returns the Raft group.
     pub fn group(&self) -> &ControlGroup {
         &self.group
     }
 
-    /// Who follows terminals and pushes through the leader; an edge of the same node is given these.
+    /// Returns the live traces of terminals and pushes, which the leader shares with an edge on the same node.
     pub fn live_traces(&self) -> LiveTraces {
         self.actor.live_traces.clone()
     }
@@ -85,27 +85,28 @@ impl ControlHandle {
         &self.inboxes
     }
 
-    /// Where a terminal is connected.
+    /// Returns the edge to which a terminal is connected.
     pub async fn where_is(&self, app: AppId, terminal: &TerminalId) -> Option<NodeId> {
         self.ask(|reply| Question::Presence(app, terminal.clone(), reply)).await.flatten()
     }
 
-    /// The numbered terminals that are connected, if all edges have told whom they hold.
+    /// Returns the connected terminals that have a number, or `None` until every edge has reported its terminals.
     pub async fn who_is_online(&self) -> Option<TerminalSet> {
         self.ask(Question::Online).await.flatten()
     }
 
-    /// Where a terminal is connected, and whether its edge may hold a push.
+    /// Returns a terminal's edge, and whether that edge may have the push in flight.
     pub async fn holding_of(&self, app: AppId, terminal: &TerminalId, push: PushId) -> Holding {
         self.ask(|reply| Question::Holding(app, terminal.clone(), push, reply)).await.unwrap_or_default()
     }
 
-    /// Ends a terminal's connection; returns whether it was online. `None`: nobody knows yet where it is.
+    /// Closes a terminal's connection, and returns whether it had one. Returns `None` until every edge has resumed.
     pub async fn disconnect(&self, app: AppId, terminal: &TerminalId, reason: UnbindReason) -> Option<bool> {
         self.ask(|reply| Question::Kick(app, terminal.clone(), reason, reply)).await
     }
 
-    /// Recalls a push: settles at once whoever does not hold it; the others' edges are asked. `act` is recorded with it.
+    /// Recalls a push, and records `act` in the audit log. The commit settles the push, except for terminals that have
+    /// it in flight, whose edges are asked to withdraw it.
     pub async fn cancel_push(
         &self,
         app: AppId,
@@ -115,18 +116,18 @@ impl ControlHandle {
         self.take_back(|reply| Question::Cancel(app, push, act.map(Box::new), reply)).await
     }
 
-    /// Takes pushes from one terminal; its edge stops those that it has not written yet.
+    /// Cancels pushes for one terminal. Its edge withdraws those that it has not written yet.
     pub async fn log_out(&self, no: TerminalNo, pushes: Vec<PushId>) -> Result<Applied, ProposeError> {
         self.take_back(|reply| Question::LogOut(no, pushes, reply)).await
     }
 
-    /// Queues a command that may sign out, delete or register these terminals, with the list of the pushes in flight to them.
+    /// Proposes a command that may sign out, delete or register `terminals`, with the list of their pushes in flight.
     pub async fn change_users(&self, terminals: TerminalSet, mut body: CommandBody) -> Proposed {
-        // The leader keeps the list complete until a command that is queued before this channel closes has been applied.
+        // The leader keeps the list complete until a command queued before this channel closes has been applied.
         let (proposing, mut open) = oneshot::channel();
         if !terminals.is_empty() {
             let handed = self.ask(|reply| Question::ChangeUsers(terminals.clone(), proposing, reply)).await;
-            // A leader that has closed the channel keeps no list any more, and a later one may have handed out pushes.
+            // If the leader has closed the channel, the list is stale: a later leader may have dispatched pushes.
             let handed = handed.filter(|_| open.try_recv() == Err(oneshot::error::TryRecvError::Empty));
             let handed = handed.unwrap_or_else(|| HandedPushes::unknown(terminals));
             body = CommandBody::WithHanded(Box::new(handed), Box::new(body));
@@ -142,7 +143,7 @@ impl ControlHandle {
         if self.actor.questions.send(question(reply)).await.is_err() {
             return Err(ProposeError::Stopped);
         }
-        // Leadership was lost with it: it may have been proposed.
+        // The reply is dropped when leadership is lost. The command may have been proposed by then.
         answer.await.unwrap_or(Err(ProposeError::LEADER_LOST))
     }
 
@@ -151,27 +152,27 @@ impl ControlHandle {
         self.ask(|reply| Question::UnlistedSubscribers(app, topic, reply)).await.unwrap_or_default()
     }
 
-    /// The bridges that have an edge, with what that has told of them.
+    /// Returns the bridges that are assigned to an edge, with that edge's latest reports.
     pub async fn bridges(&self) -> Vec<crate::BridgePlace> {
         self.ask(Question::Bridges).await.unwrap_or_default()
     }
 
-    /// Charges a push to its app; else, for how many milliseconds it must wait. Elsewhere than on the leader nothing is
-    /// charged: nothing can be proposed there either.
+    /// Charges a push to its app's rate quota. The error is the time to wait, in milliseconds. A node that is not the
+    /// leader charges nothing, because it cannot propose the push either.
     pub async fn admit_push(&self, app: AppId) -> Result<(), u64> {
-        // Most apps have no such quota, and need not ask.
+        // Most apps have no such quota, so skip the round trip to the actor.
         if self.group.tables().quotas_of(app).pushes_per_s == 0 {
             return Ok(());
         }
         self.ask(|reply| Question::Admit(app, reply)).await.unwrap_or(Ok(()))
     }
 
-    /// How many terminals of an app are connected.
+    /// Returns the number of an app's connected terminals.
     pub async fn connected_to(&self, app: AppId) -> u64 {
         self.ask(|reply| Question::Connected(app, reply)).await.unwrap_or(0)
     }
 
-    /// Connected clients that are not registered, if all edges have told whom they hold.
+    /// Returns a page of an app's connected, unregistered clients, or `None` until every edge has reported its clients.
     pub async fn unregistered(
         &self,
         app: AppId,
@@ -181,7 +182,7 @@ impl ControlHandle {
         self.ask(|reply| Question::Unregistered(app, from, limit, reply)).await.flatten()
     }
 
-    /// What the leader has in hand; `None` where this node does not lead.
+    /// Returns the leader's workload, or `None` if this node is not the leader.
     pub async fn load(&self) -> Option<Load> {
         self.ask(Question::Load).await
     }
@@ -196,12 +197,12 @@ impl ControlHandle {
         self.ask(Question::Edges).await
     }
 
-    /// How far the drains and the rebalance are.
+    /// Returns the progress of the drains and the rebalance.
     pub async fn moves(&self) -> Option<Moves> {
         self.ask(Question::Moves).await
     }
 
-    /// `None` where this node does not lead.
+    /// Sends a query to the actor. Returns `None` if the actor drops it, as it does when this node is not the leader.
     async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Question) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         self.actor.questions.send(question(reply)).await.ok()?;

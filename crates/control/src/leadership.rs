@@ -1,9 +1,8 @@
 //! Publishes which node is the leader, but only while there is recent evidence of it.
 //!
-//! Raft's own view does not expire: a partitioned leader stays leader until it hears of another, and a follower keeps its
-//! leader however long that leader is silent. This module reports no leader once there has been no evidence for
-//! [`LED_WITHIN`]. On the leader, evidence is a response from a quorum; on the other nodes, it is a message from the
-//! leader.
+//! Raft's own view does not expire: a partitioned leader stays leader until it hears of another, and a follower keeps
+//! its leader however long that leader is silent. This module reports no leader once there has been no evidence for
+//! [`LED_WITHIN`]. Evidence is a quorum's response on the leader, and the leader's message on the other nodes.
 
 use std::time::Duration;
 
@@ -11,10 +10,10 @@ use cluster_proto::NodeId;
 use raft_store::{ControlGroup, LED_WITHIN, Leadership};
 use tokio::{sync::watch, time::sleep};
 
-/// While there is no sign of a leader, it is looked for this often.
+/// The polling interval while there is no recent evidence of the leader.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Follows it, in a task that ends with the group.
+/// Spawns the task that publishes the leadership. The task ends with the group.
 pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
     let mut believed = group.leadership();
     let (told, receiver) = watch::channel(Leadership::default());
@@ -36,7 +35,7 @@ pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
     receiver
 }
 
-/// How long ago there was a sign of whom this node takes for the leader.
+/// Returns the age of the latest evidence of the node that Raft considers the leader.
 fn last_sign(group: &ControlGroup, now: Leadership) -> Option<Duration> {
     let leader = now.leader?;
     if leader == group.own().0 {
@@ -53,7 +52,7 @@ fn nobody(now: Leadership) -> Leadership {
     Leadership { leader: None, is_leader: false, ..now }
 }
 
-/// When the last sign will be too old, if there is none until then.
+/// Returns the time until the evidence expires, but at least the polling interval.
 fn look_again(sign: Option<Duration>) -> Duration {
     sign.and_then(|ago| LED_WITHIN.checked_sub(ago)).map_or(LOOK_EVERY, |left| left.max(LOOK_EVERY))
 }

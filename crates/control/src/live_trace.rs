@@ -51,7 +51,7 @@ impl LeaderTracer<'_> {
         });
     }
 
-    /// Returns what the edge must hear before the frame, to know the waves of pushes that are followed.
+    /// Traces a frame. Returns the `Wave` frames that must precede it, which map waves to traced pushes for the edge.
     pub(crate) fn delivered(&self, edge: NodeId, frame: &Deliver) -> Vec<Deliver> {
         let (kind, how) = match frame {
             Deliver::Push(_) | Deliver::Timed(..) | Deliver::Bundle(_) | Deliver::DescribedBundle(..) => {
@@ -111,7 +111,7 @@ impl LeaderTracer<'_> {
         pushes.into_iter().filter_map(wave).collect()
     }
 
-    /// Returns the push of which `id` is a wave, if that push is followed.
+    /// Emits an event to the matching traces. Returns the push of which `id` is a wave, if that push is traced.
     fn tell(&self, id: PushId, whom: Whom<'_>, kind: &'static str, detail: &str) -> Option<PushId> {
         let mut whole = None;
         for subject in self.live_traces.subjects() {
@@ -145,7 +145,7 @@ impl LeaderTracer<'_> {
         })
     }
 
-    /// Waves come after their push.
+    /// Returns whether `id` is `push` or one of its waves, which have higher ids.
     fn is_part(&self, id: PushId, push: PushId) -> bool {
         id == push || (id > push && self.tables.whole_push(id).is_some_and(|(_, whole)| whole == push))
     }

@@ -14,21 +14,20 @@ use tokio::sync::mpsc;
 
 use crate::leader::Caller;
 
-/// Frames waiting per stream and link, except deliveries and answers to publishes. When full, the link is closed and the edge resumes.
+/// The capacity of the control, session and receipts queues. If one overflows, the link is closed and the edge resumes.
 const QUEUE_MAX: usize = 16 * 1024;
-/// Deliveries waiting per link: an edge this far behind is better served from the tables.
+/// The bound of the deliver queue. An edge that is this far behind is better served from the tables.
 const DELIVER_QUEUE_MAX: usize = 64 * 1024;
-/// As many as an edge may have under way: their answers come in bursts.
+/// The capacity for replies to publishes. They come in bursts, so there is room for all that an edge may have pending.
 const PUBLISHED_QUEUE_MAX: usize = 64 * 1024;
-/// QoS 0 messages waiting per link; when full they are dropped and counted.
+/// The capacity of the transient stream's queue. Further QoS 0 messages are dropped and counted.
 const TRANSIENT_QUEUE_MAX: usize = 4 * 1024;
-/// Behind so many deliveries, a QoS 0 message is dropped and counted.
+/// Once the deliver queue has this weight, QoS 0 messages are dropped and counted.
 const TRANSIENT_AMONG_DELIVERIES_MAX: usize = 8 * 1024;
-/// Behind so many deliveries, pages lose their messages, which the edge then fetches on another stream.
+/// Once the deliver queue has this weight, pages are sent without messages, which the edge fetches on another stream.
 const MESSAGES_IN_PAGES_MAX: usize = 64;
 
-/// The queues of one link towards its edge. Dropping it lets the writers finish what is queued and closes the
-/// link.
+/// The senders of one link's queues. When it is dropped, the writers send the queued frames and the link closes.
 #[derive(Debug)]
 pub(crate) struct LinkSender {
     pub(crate) caller: Caller,
@@ -49,11 +48,11 @@ impl LinkSender {
     }
 }
 
-/// Where the QoS 0 messages for an edge are queued, from any thread. An outlet does not keep its link open.
+/// A sender of QoS 0 messages to an edge, usable from any thread. An outlet does not keep its link open.
 #[derive(Debug)]
 pub(crate) enum Outlet {
     Deliveries(Weak<Mutex<Deliveries>>),
-    /// For an edge that takes none among its deliveries.
+    /// The transient stream, for an older edge that accepts no QoS 0 messages on the deliver stream.
     Stream(mpsc::WeakSender<Transient>),
 }
 
@@ -86,7 +85,7 @@ impl DeliverQueue {
 #[derive(Debug)]
 pub(crate) struct Deliveries {
     sender: mpsc::Sender<Deliver>,
-    /// Of the last frames, which include all that are still queued.
+    /// The weights of the latest frames, including all that are still queued.
     weights: VecDeque<usize>,
     total: usize,
 }
@@ -114,7 +113,7 @@ impl Deliveries {
     }
 }
 
-/// The other ends, each for the writer of its stream.
+/// The receivers of one link's queues, one for the writer of each stream.
 #[derive(Debug)]
 pub(crate) struct Queues {
     pub(crate) control: mpsc::Receiver<LeaderControl>,
@@ -125,7 +124,7 @@ pub(crate) struct Queues {
     pub(crate) transient: mpsc::Receiver<Transient>,
 }
 
-/// The queues of a new link, both ends.
+/// Creates the queues of a new link.
 pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
     let (control, control_rx) = mpsc::channel(QUEUE_MAX);
     let (session, session_rx) = mpsc::channel(QUEUE_MAX);

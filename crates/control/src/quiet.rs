@@ -1,4 +1,4 @@
-//! Tells who is in their quiet hours now, from the tables and this node's zone database. All times are log time.
+//! Finds the terminals in their quiet hours, from the tables and this node's zone database. All times are log time.
 
 use cluster_proto::{AppId, TerminalNo, TerminalSet, quiet::MINUTE_MS};
 use fabric_core::quiet::local_minute;
@@ -11,12 +11,12 @@ pub(crate) fn is_quiet(tables: &Tables, app: AppId, no: TerminalNo, now_ms: u64)
     hours.minutes_left(local_minute(&zone, tables.true_ms(now_ms))).is_some()
 }
 
-/// Returns the quiet ones of `terminals`.
+/// Returns those of `terminals` that are in their quiet hours.
 pub(crate) fn among(tables: &Tables, app: AppId, terminals: &TerminalSet, now_ms: u64) -> TerminalSet {
     recently_among(tables, app, terminals, now_ms, 0)
 }
 
-/// Like [`among`], with those whose quiet hours have ended in the last `minutes`.
+/// Like [`among`], but includes terminals whose quiet hours ended in the last `minutes`.
 pub(crate) fn recently_among(
     tables: &Tables,
     app: AppId,

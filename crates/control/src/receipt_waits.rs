@@ -10,7 +10,7 @@ use raft_store::Command;
 
 use crate::leader::{Event, LinkId};
 
-/// Has only the edges that announce when they wait.
+/// Tracks only the edges that send `AwaitReceipts` when they wait for a commit.
 #[derive(Debug, Default)]
 pub struct ReceiptWaits {
     links: BTreeMap<LinkId, NodeId>,

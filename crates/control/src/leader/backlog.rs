@@ -17,9 +17,9 @@ use super::{
 /// The oldest item that waits for a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Oldest {
-    /// It became due at this time of the log.
+    /// The item became due at this log time.
     DueAt(u64),
-    /// The tables do not say since when it waits. The number tells it from the item that is oldest next.
+    /// The tables do not record when the item became due. The number distinguishes it from the next oldest item.
     Undated(u64),
 }
 
@@ -66,14 +66,14 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::ContinueDeferred => tables.deferred_due().map(Oldest::Undated),
         // Their pushes are in the backlogs of `ReleasePushes` and `ExpirePushes`.
         PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
-        // Its pushes count as collapsing, so they are in the backlog of `SettleLost`.
+        // This task's pushes count as collapsing, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
-        // They only refresh the leader's memory.
+        // These tasks only refresh the leader's memory.
         PeriodicTask::ForgetHanded | PeriodicTask::CountTotals => None,
     }
 }
 
-/// Items of this queue are due `after_ms` after their time.
+/// Returns the oldest due item of a queue whose items are due `after_ms` after their time.
 fn queued(cx: &Context, queue: Queue, after_ms: u64) -> Option<Oldest> {
     let before_ms = cx.now.wall_ms.saturating_add(1).saturating_sub(after_ms);
     cx.tables.earliest(queue, before_ms).map(|at_ms| Oldest::DueAt(at_ms + after_ms))

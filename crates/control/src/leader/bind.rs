@@ -476,7 +476,7 @@ impl Binder<'_> {
             }
             let is_begun = *stage == OutboundStage::Begun;
             let is_own = self.shares.claim(self.cx, self.handed, *target, *push, no, is_begun);
-            // Its Begin was committed after the push had gone to another member: the exchange ends without PUBLISH.
+            // `Begin` was committed after the push had gone to another member: the exchange ends without PUBLISH.
             if is_begun && (!is_own || self.cx.tables.state_of(*push, *target) == Some(State::Delivered)) {
                 *stage = OutboundStage::Received;
             }

@@ -27,7 +27,7 @@ const COLLAPSE_LEN_MAX: usize = 512 * 1024;
 /// Proposes the next part of the collapse by push `by`, and withholds the replaced pushes until its result is known.
 pub(super) fn begin(cx: &mut Context, flight: &InFlightPushes<'_>, withheld: &mut Withheld, by: PushId) {
     if withheld.is_collapsing(by) || !flight.is_known() {
-        return; // under way, or found again by the task
+        return; // The collapse is in progress, or the periodic task will start it.
     }
     propose(cx, flight, withheld, by, &[]);
 }
@@ -48,7 +48,7 @@ pub(super) fn begin_marked(
     is_full && marked.iter().any(|by| withheld.is_collapsing(*by))
 }
 
-/// Proposes one part. `before` is what has stayed withheld for an earlier proposal whose outcome is unknown.
+/// Proposes one part. `before` lists the pushes still withheld for an earlier proposal whose outcome is unknown.
 fn propose(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,

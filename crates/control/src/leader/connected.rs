@@ -30,7 +30,7 @@ pub(super) struct Connected {
     unreported: TerminalSet,
     /// Whether a terminal that one edge reports may have moved to another under an earlier leader.
     may_have_moved: bool,
-    /// What the last command has said, if its outcome is known.
+    /// The value that the last command recorded, if its outcome is known.
     may_be_replaced: Option<bool>,
     /// Set while a command is under way, and after a failure until the next tick.
     waits: bool,

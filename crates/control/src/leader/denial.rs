@@ -16,7 +16,7 @@ pub(super) struct ProvenCredential<'a> {
     pub(super) issued_at: u64,
 }
 
-/// Why a client is not authorized, as exactly as it may be told and as the link can say.
+/// Returns the most specific reason for a refusal that the client may learn and that the link's level supports.
 pub(super) fn reason(
     tables: &Tables,
     edges: &Edges,

@@ -194,7 +194,7 @@ impl Dispatcher<'_> {
         self.state.precedence.accepted(push);
         self.state.hinted = self.state.hinted.max(push.head.id());
         if self.cx.is_delivery_paused {
-            return; // a rescan finds it for its audience
+            return; // A later rescan dispatches the push to its audience.
         }
         self.rescan_until(before(push.head.id()));
         let is_behind = self.state.waits || push.head.id() <= self.state.last;
@@ -202,7 +202,7 @@ impl Dispatcher<'_> {
             return self.state.follow(before(push.head.id()), Following::Shown(Box::new(push.clone())));
         }
         if push.head.id() <= self.state.last {
-            return; // a rescan was faster
+            return; // A rescan has already dispatched the push.
         }
         if self.state.is_outdated(push.head.id(), &push.pending) {
             return self.catch_up();
@@ -285,7 +285,7 @@ impl Dispatcher<'_> {
     }
 
     /// Dispatches a push from the tables, but drops it for the connected terminals that have opted out since its release.
-    /// The search after their opt-out has only found what was in flight.
+    /// The search that followed their opt-out found only the pushes in flight.
     fn dispatch_late(&mut self, push: &AcceptedPush) {
         if self.state.waits || push.message.kind != PushKind::Identity {
             return self.dispatch(push);
@@ -489,7 +489,7 @@ fn send(
     message: Option<&Message>,
     timing: Option<Timing>,
 ) {
-    // Without a link, Resume will find what is missing.
+    // An edge without a link gets its missing pushes when it resumes.
     let Some(edge) = edges.get(node) else { return };
     let Some(link) = edge.live_link() else { return };
     let targets_marked = match edge.knows_marks(|| Some(push.message.kind)) {

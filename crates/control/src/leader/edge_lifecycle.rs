@@ -17,7 +17,7 @@ impl Leader {
         let link = process.link;
         match self.roster.edges.get(node) {
             Some(edge) if edge.incarnation != process.hello.incarnation => self.record_loss(node),
-            // What it was handed now would be lost without a record. Its next attempt learns that it is dead.
+            // Pushes handed to this edge now would be lost without a record. Its next `Hello` learns that it is dead.
             Some(edge) if edge.is_ending => return self.cx.out.close(link),
             _ => {}
         }

@@ -19,7 +19,7 @@ const COMMANDS_PER_TICK_MAX: u32 = 4;
 /// How often the apps' rates are renewed.
 const RENEWED_EVERY_MS: u64 = 1_000;
 
-/// What waits here is lost with the leader.
+/// The connections and refusals that are not in the log yet. They are lost if the leader fails.
 #[derive(Debug)]
 pub(super) struct Unrecorded {
     connections: Gathered<TerminalNo, Connection>,

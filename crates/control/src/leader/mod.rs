@@ -572,7 +572,7 @@ impl Leader {
         self.pulls.declined.settle(&mut self.cx, &self.roster, &self.handed, &mut self.withheld);
     }
 
-    /// When delivery is resumed, edges link again, and their terminals repeat what was left unanswered.
+    /// Closes all links when a pause ends, so that edges link again and their terminals repeat unanswered requests.
     fn follow_pause(&mut self) {
         if self.cx.is_delivery_paused && !self.cx.tables.is_delivery_paused() {
             self.cx.is_delivery_paused = false;

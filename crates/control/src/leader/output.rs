@@ -138,7 +138,7 @@ pub(super) struct PublishingBundle {
     pub(super) messages: Bundle<Checked>,
 }
 
-/// What the leader has found out about one message of a bundle.
+/// The result of the leader's checks of one message in a bundle.
 #[derive(Debug)]
 pub(super) struct Checked {
     pub(super) publisher: Slot,

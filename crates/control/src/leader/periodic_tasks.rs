@@ -146,7 +146,7 @@ impl PeriodicTask {
             Self::IndexUsers => Bounds { least: 1_024, doubled: 1_024, most: 8_192 },
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
-            // They take no limit.
+            // These tasks ignore the limit.
             Self::RecordSeen
             | Self::CountTotals
             | Self::ContinueDeferred
@@ -229,7 +229,7 @@ impl PeriodicTasks {
         // Most commands create at most one item. Wills and waves are pushes without a command of their own.
         let commands = applied.commands.saturating_sub(before.commands).saturating_sub(1);
         let pushes = match task {
-            // They would count their own work as traffic.
+            // These tasks create pushes, and would count their own work as traffic.
             PeriodicTask::PublishWills | PeriodicTask::ExpireSessions | PeriodicTask::ReleasePushes => 0,
             _ => applied.last_push.0.saturating_sub(before.last_push.0),
         };

@@ -15,7 +15,7 @@ use crate::quiet;
 /// audience, there may always be some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
-/// While it is unknown what is in flight, so many stages that wait for that are skipped in each app's queue.
+/// While the pushes in flight are unknown, the most stages per app that are skipped because they depend on them.
 const STAGES_SKIPPED_MAX: usize = 64;
 
 /// Returns the command for up to `limit` releases. An app's turn ends before a push for [`costly`].
@@ -46,7 +46,7 @@ pub(super) fn costly(
 }
 
 fn next_apps(cx: &Context, turns: &mut Turns) -> Vec<Option<AppId>> {
-    // A stage would find that nobody has acknowledged.
+    // During a pause, a stage would find that no terminal has acknowledged.
     if cx.is_delivery_paused {
         return Vec::new();
     }

@@ -178,7 +178,7 @@ impl Leader {
             }
         }
         let refused: TerminalSet = replaced.into_iter().filter(|no| !self.roster.is_bound(*no)).collect();
-        // They no longer count as connected, and the last step may come much later, or never.
+        // Record these now: they no longer count as connected, and the last step may come much later, or never.
         if !refused.is_empty() {
             self.unreported().of_ended(&refused);
         }

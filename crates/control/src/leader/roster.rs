@@ -38,12 +38,12 @@ pub(super) struct Terminals {
     pub(super) bound: TerminalSet,
     /// The bound terminals that receive pushes as they are dispatched.
     pub(super) live: TerminalSet,
-    /// Those that were bound before the edge's last resume, and that the resume has not confirmed yet.
+    /// The terminals that were bound before the edge's last resume, and that the resume has not confirmed yet.
     unconfirmed: TerminalSet,
-    /// Those that were bound before all receipts of their last connection were in, by the time until which those are
-    /// expected, in ascending order.
+    /// The terminals that were bound before all receipts of their last connection had arrived, grouped by the deadline
+    /// for those receipts, in ascending order.
     overlapping: VecDeque<(u64, TerminalSet)>,
-    /// Those that have disconnected in each of the last ticks, newest first. Only a cluster with fallbacks notes them.
+    /// The terminals that disconnected in each of the last ticks, newest first. Kept only in a cluster with fallbacks.
     just_left: [TerminalSet; JUST_LEFT_TICKS],
     /// Whether their connections have been logged as lost since the edge last resumed.
     is_loss_logged: bool,

@@ -153,7 +153,7 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
-            // Its edge may write what it holds for shares until the order arrives, and has not returned the rest yet.
+            // Until the order arrives, the edge may write the member's shared pushes, and has returned none of them.
             let held = self.shares.held_by_any(&TerminalSet::one(no)).collect();
             let Self { cx, roster, handed, shares, .. } = self;
             Unreported { cx, roster, handed, shares }.record_exactly(held);

@@ -46,7 +46,7 @@ impl UserChanges {
         if !roster.edges.are_writes_known() || self.terminals.len() >= TERMINALS_MAX {
             return HandedPushes::unknown(terminals);
         }
-        // Nobody is live during a pause, so these too would have to be pulled.
+        // No terminal is live during a pause, so the pushes that are not dispatched yet would have to be pulled too.
         let mut upto = if cx.is_delivery_paused { cx.tables.applied().last_push } else { dispatched };
         let after = cx.term.inherited.min(cx.tables.last_without_record());
         let (mut pushes, mut size) = (Vec::new(), 0);

@@ -1,8 +1,8 @@
 //! Keeps a message from an edge below level 9 if its frame might exceed what that edge can read. The edge would close the
 //! link, and be sent the same frame on the next.
 //!
-//! Such an edge takes a withheld push for a purged one and reports nothing, so the push stays pending for its terminals.
-//! Nor is it told of a service that it does not know.
+//! Such an edge treats a withheld push as purged and reports nothing, so the push stays pending for its terminals.
+//! Inbox replies also omit a wake service that the edge cannot decode.
 
 use std::sync::Once;
 

@@ -5,24 +5,24 @@ use cluster_proto::raft_rpc::{ClusterId, Lineage};
 
 const UNNAMED: Lineage = Lineage::founded(ClusterId::UNNAMED);
 
-/// What the caller's cluster is.
+/// How the caller's cluster relates to this node's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClusterRelation {
-    /// This one, for all that is known.
+    /// The same cluster, as far as is known.
     Same,
-    /// Another.
+    /// An unrelated cluster.
     Foreign,
-    /// One whose place this one has taken.
+    /// A cluster that this node's cluster supersedes.
     Earlier,
-    /// One that has taken the place of this one.
+    /// A cluster that supersedes this node's cluster.
     Later,
 }
 
 impl ClusterRelation {
-    /// `own` is absent while this node has no data, `theirs` where the caller does not say.
+    /// `own` is `None` while this node has no data, and `theirs` is `None` if the caller names no cluster.
     pub(super) fn of(own: Option<Lineage>, theirs: Option<Lineage>) -> Self {
         let (Some(own), theirs) = (own, theirs.unwrap_or(UNNAMED)) else { return Self::Same };
-        // Members of a newly bootstrapped cluster learn its id one after another; a successor has its id from the start.
+        // Members of a new cluster learn its id one after another, whereas a successor has its id from the start.
         let may_learn =
             (own == UNNAMED || theirs == UNNAMED) && !own.is_successor() && !theirs.is_successor();
         if own == theirs || may_learn {

@@ -29,7 +29,7 @@ impl RaftHandler for ControlGroup {
 
     fn lineage(&self) -> Option<Lineage> {
         let tables = self.tables();
-        // In this order: a snapshot may bring both in between.
+        // Read the index first, because a snapshot installed between the two reads brings both data and a lineage.
         let has_data = tables.applied().index > 0;
         tables.lineage().or(has_data.then_some(Lineage::founded(ClusterId::UNNAMED)))
     }

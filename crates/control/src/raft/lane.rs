@@ -11,22 +11,22 @@ use net::frames::{FrameError, FrameReceiver, FrameSender};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
-/// Calls waiting to be written. When full, callers wait, no longer than their own timeout.
+/// The most calls that wait to be written. Further callers wait, up to their own timeouts.
 pub(super) const QUEUE_MAX: usize = 64;
-/// Calls written and not answered. When full, the queue waits.
+/// The most calls that await a response. At this limit, further calls stay in the queue.
 const WAITING_MAX: usize = 256;
-/// Bytes encoded and not taken by QUIC. When reached, the queue waits; one call may exceed it by its own size.
+/// The most encoded bytes that QUIC has not accepted yet. At this limit, calls stay queued. One call may overshoot it.
 const UNFLUSHED_MAX: usize = 64 * 1024;
 
-/// A call and where its answer goes. A dropped receiver means that the caller gave up.
+/// A call and the channel for its result. A dropped receiver means that the caller has abandoned the call.
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) frame: RaftFrame,
     pub(super) answer: oneshot::Sender<RaftResult>,
 }
 
-/// Serves a stream until the last caller is gone or the stream breaks; then the connection is closed, since a
-/// link with half its lanes is of no use, and the calls on their way break.
+/// Drives a stream until all senders of `queue` are dropped or the stream fails. A failure closes the connection,
+/// because a link needs both of its lanes, and fails the calls in flight.
 pub(super) async fn run(
     connection: quinn::Connection,
     sender: FrameSender<RaftRequest>,
@@ -81,7 +81,7 @@ impl Lane {
         self.waiting.len() < WAITING_MAX && self.sender.unflushed() < UNFLUSHED_MAX
     }
 
-    /// All that waits goes out in one write.
+    /// Encodes as many queued calls as there is room for, so that one write sends them all.
     fn write_queued(&mut self, queue: &mut mpsc::Receiver<Call>) -> Result<(), FrameError> {
         while self.has_room() {
             let Ok(call) = queue.try_recv() else { break };
@@ -97,7 +97,7 @@ impl Lane {
         self.last_id += 1;
         match self.sender.push(&RaftRequest { id: self.last_id, frame: call.frame }) {
             Ok(()) => drop(self.waiting.insert(self.last_id, call.answer)),
-            // Too long for a frame: this call fails, the stream is as it was.
+            // The call is too large for a frame. It fails, but the stream remains usable.
             Err(FrameError::Codec(error)) => drop(call.answer.send(RaftResult::Err(error.to_string()))),
             Err(error) => return Err(error),
         }
@@ -105,7 +105,7 @@ impl Lane {
     }
 
     fn complete(&mut self, answer: RaftAnswer) {
-        // Unknown: the caller gave up and was forgotten.
+        // An unknown id belongs to an abandoned call that `has_room` has removed.
         if let Some(waiting) = self.waiting.remove(&answer.id) {
             let _ = waiting.send(answer.result);
         }

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Dialling runs in a separate task, because Raft's calls time out after tens of milliseconds: on a busy machine, no
-//! handshake would ever finish if it were cancelled with its call. After a failed dial, calls fail at once for 20 to 500 ms.
+//! handshake would finish if it were cancelled with its call. After a failed dial, calls fail at once for 20 to 500 ms.
 
 use std::{
     sync::{
@@ -38,40 +38,40 @@ use tracing::{debug, info};
 
 use super::lane::{self, Call};
 
-/// First and longest pause after a failed dial. Short, because a restarted member is wanted back at once.
+/// The first and the longest delay after a failed dial. Both are short, so that a restarted member rejoins quickly.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A dead machine answers nothing: give up and start afresh rather than wait for ever longer retransmissions.
+/// A dead machine never responds. Dialling again is faster than waiting for ever longer retransmission timeouts.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection lost sooner than this was refused: that counts as a failed dial, or every call would dial again.
+/// A connection that is lost sooner counts as a failed dial. Otherwise every call would redial a peer that refuses it.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
-/// AppendEntries up to this size travel with the votes: a heartbeat has no entries and some 50 bytes. An append
-/// that is taken for one arrives early at worst, and is answered with a conflict.
+/// AppendEntries calls up to this size use the urgent lane; a heartbeat has no entries and about 50 bytes. At worst, a
+/// small append overtakes an earlier one and gets a conflict response.
 const HEARTBEAT_LEN_MAX: usize = 128;
-/// Heartbeats and votes overtake appends, appends overtake snapshots (which keep `snapshot_io::PRIORITY`).
+/// Heartbeats and votes take priority over appends, and appends over snapshots (`snapshot_io::PRIORITY`).
 const URGENT_PRIORITY: i32 = 2;
 const APPEND_PRIORITY: i32 = 1;
 
-/// Who dials.
+/// This node's endpoint and identity as a Raft client.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) endpoint: Endpoint,
     pub(super) cluster: Arc<OnceLock<Lineage>>,
     /// See [`raft_store::transport::Transport::spare_older_releases`].
     pub(super) spares_older: Arc<AtomicBool>,
-    /// Every member of an earlier cluster that it connects to fences itself.
+    /// Whether members of an earlier cluster must fence themselves when this node connects to them.
     pub(super) fences: bool,
 }
 
 impl Caller {
-    /// How it names its cluster on a connection of this level.
+    /// Returns the stream header that identifies this node's cluster on a connection at `level`.
     fn header(&self, level: Level) -> RaftStream {
         match self.cluster.get().copied().filter(|_| level >= Level::V0_2) {
             None => RaftStream::Calls,
             Some(cluster) if !cluster.is_successor() => RaftStream::CallsOf(cluster.id),
             Some(cluster) if self.fences => RaftStream::CallsOfSuccessor(cluster),
             Some(cluster) if level >= Level::V0_3 => RaftStream::CallsWithoutFencing(cluster),
-            // That release fences itself as soon as it reads the true lineage.
+            // A node at this level fences itself as soon as it reads the true lineage.
             Some(cluster) if self.spares_older.load(Ordering::Relaxed) => {
                 RaftStream::CallsOfSuccessor(cluster.unrelated())
             }
@@ -80,12 +80,12 @@ impl Caller {
     }
 }
 
-/// A target of calls. Its task ends, and its connection closes, when it is dropped.
+/// A node that receives calls. Dropping the `Peer` ends its task and closes its connection.
 #[derive(Debug)]
 pub(super) struct Peer {
     target: NodeId,
     address: String,
-    /// Capacity 1: full means that a dial is already asked for.
+    /// Requests a dial. The capacity is 1, so a full channel means that a dial is already requested.
     demand: mpsc::Sender<()>,
     state: watch::Receiver<State>,
 }
@@ -124,7 +124,7 @@ impl Peer {
         &self.address
     }
 
-    /// What is spoken on the connection, if there is one.
+    /// Returns the protocol level of the connection, if one is open.
     pub(super) fn level(&self) -> Option<Level> {
         match &*self.state.borrow() {
             State::Linked(link) if link.connection.close_reason().is_none() => Some(link.level),
@@ -132,7 +132,7 @@ impl Peer {
         }
     }
 
-    /// As the connection measures it.
+    /// Returns QUIC's estimate of the round-trip time.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         match &*self.state.borrow() {
             State::Linked(link) => Some(link.connection.rtt()),
@@ -140,8 +140,8 @@ impl Peer {
         }
     }
 
-    /// The connection, dialled if there is none. Fails at once while the last failure is fresh, so that a dead
-    /// node costs its callers nothing.
+    /// Returns the connection, dialling if there is none. Fails at once during the backoff after a failure, so that
+    /// callers do not wait for a dead node.
     pub(super) async fn link(&self) -> Result<Link, String> {
         let mut state = self.state.clone();
         match &*state.borrow_and_update() {
@@ -149,7 +149,7 @@ impl Peer {
             State::Failed { reason, retry_at } if Instant::now() < *retry_at => return Err(reason.clone()),
             _ => {}
         }
-        // Full: somebody asked already.
+        // If the channel is full, a dial is already requested.
         let _ = self.demand.try_send(());
         loop {
             state.changed().await.map_err(|_| "this node's QUIC endpoint is closed".to_owned())?;
@@ -167,7 +167,7 @@ impl Link {
         self.level
     }
 
-    /// Where a call travels: nothing small behind entries, which may take long on a slow line.
+    /// Returns the lane for a call. Large appends have their own, so that they do not delay other calls on a slow link.
     pub(super) fn lane(&self, frame: &RaftFrame) -> &mpsc::Sender<Call> {
         match frame.call {
             RaftCall::AppendEntries if frame.body.len() > HEARTBEAT_LEN_MAX => &self.append,
@@ -179,7 +179,7 @@ impl Link {
         &self.connection
     }
 
-    /// Why calls break on this connection.
+    /// Returns the reason why calls on this connection fail.
     pub(super) fn close_reason(&self) -> String {
         self.connection
             .close_reason()
@@ -204,7 +204,7 @@ async fn keep(
             }
             Err(reason) => Some(reason),
         };
-        // What was asked meanwhile is answered by what is published now.
+        // The state that is published next also answers the dial requests that have arrived meanwhile.
         while demand.try_recv().is_ok() {}
         let Some(reason) = failure else {
             backoff = BACKOFF_MIN;
@@ -217,7 +217,7 @@ async fn keep(
     }
 }
 
-/// Publishes the link and waits until it breaks or is not needed. The reason, if it was too short to count.
+/// Publishes the link until it closes or the `Peer` is dropped. Returns the reason if it closed within `SETTLED_AFTER`.
 async fn hold(link: &Link, state: &watch::Sender<State>) -> Option<String> {
     let since = Instant::now();
     state.send_replace(State::Linked(link.clone()));

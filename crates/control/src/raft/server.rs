@@ -46,16 +46,16 @@ use tracing::{debug, info, warn};
 use super::{cluster_relation::ClusterRelation, settings, snapshot_io};
 use crate::ControlHandle;
 
-/// Calls of one stream being handled. When reached, no more are read and the caller's queue fills.
+/// The most concurrent calls per stream. At this limit, no more requests are read, and the caller's queue fills.
 const CALLS_MAX: usize = 256;
-/// Snapshots received at once from one node; a further one is refused, and openraft tries again.
+/// The most concurrent snapshots per connection. A further one is refused, and openraft retries it.
 const SNAPSHOTS_MAX: usize = 1;
-/// Answers encoded and not taken by QUIC: beyond it no requests are read.
+/// The most encoded response bytes that QUIC has not accepted yet. At this limit, no more requests are read.
 const UNFLUSHED_MAX: usize = 64 * 1024;
 
-/// Who answers the calls: the control group.
+/// Handles the calls that the server accepts. The control group implements this trait.
 pub trait RaftHandler: Send + Sync + 'static {
-    /// Handles one call of a node that speaks `level`; both bodies are opaque here.
+    /// Handles one call from a node at protocol `level`. The request and response bodies are opaque to the server.
     fn call(
         &self,
         from: NodeId,
@@ -67,16 +67,16 @@ pub trait RaftHandler: Send + Sync + 'static {
     /// Receives a snapshot.
     fn snapshot(&self, stream: SnapshotStream) -> BoxFuture<'_, Result<(), String>>;
 
-    /// Voters and learners as this node knows them; empty while it belongs to no group.
+    /// Returns the voters and learners that this node knows, or none while it belongs to no group.
     fn members(&self) -> Vec<NodeId>;
 
-    /// Whose data this node has, if it has any.
+    /// Returns the lineage of this node's data, or `None` if it has no data.
     fn lineage(&self) -> Option<Lineage>;
 
-    /// Another cluster has taken the place of that one.
+    /// Called when a successor of this node's cluster demands that this node fence itself.
     fn superseded(&self);
 
-    /// A node of an earlier cluster has made this call: whether it is to be fenced.
+    /// Records a call from a node of an earlier cluster, and returns whether that node must be fenced.
     fn fences(&self, from: NodeId, call: RaftCall) -> bool;
 }
 
@@ -91,14 +91,14 @@ struct Inner {
     takes_settings: OnceLock<ControlHandle>,
 }
 
-/// A [`RaftCall::Wakes`] of another node.
+/// A [`RaftCall::Wakes`] from another node.
 #[derive(Debug)]
 pub struct WakeCall {
     /// The caller.
     pub from: NodeId,
     /// The encoded request.
     pub body: Bytes,
-    /// Takes the encoded reply. An error, or dropping this, promises that none of the request's wakes is sent.
+    /// The channel for the encoded reply. Sending an error or dropping it promises that none of the wakes is sent.
     pub reply: oneshot::Sender<Result<Bytes, String>>,
 }
 
@@ -119,7 +119,7 @@ pub enum Refusal {
         "the called node's cluster was restored or recovered without the caller, so the caller's data is obsolete"
     )]
     Superseded,
-    /// The same, but the caller may keep running.
+    /// Like `Superseded`, but the caller may keep running.
     #[error(
         "the called node's cluster was restored or recovered without the caller, and does not fence the caller: if the \
          restore or recovery was a mistake, stop the called node, move its data away and start it empty"
@@ -149,8 +149,8 @@ impl Refusal {
     }
 }
 
-/// Remembers who was a member, for rule 2. Empty after a restart: then a removed node is a stranger, served until
-/// pre-vote shows it that it cannot win.
+/// Remembers all members seen so far, for access rule 2. The set is empty after a restart, so a removed node is then
+/// served like an unknown one, and pre-vote shows it that it cannot win.
 #[derive(Debug, Default)]
 struct Admission {
     seen: BTreeSet<NodeId>,
@@ -177,7 +177,7 @@ impl Admission {
 }
 
 impl RaftServer {
-    /// Serves with `handler`.
+    /// Creates a server that passes calls to `handler`.
     pub fn new(handler: Arc<dyn RaftHandler>) -> Self {
         Self(Arc::new(Inner {
             handler,
@@ -187,19 +187,19 @@ impl RaftServer {
         }))
     }
 
-    /// Returns the calls to send wakes, which are refused until now. When the queue is full, callers wait.
+    /// Starts accepting calls to send wakes, and returns their queue. When the queue is full, callers wait.
     pub fn accept_wakes(&self) -> mpsc::Receiver<WakeCall> {
         let (calls, received) = mpsc::channel(CALLS_MAX);
         *self.0.wakes.lock() = Some(calls);
         received
     }
 
-    /// Passes the other members' reports of their settings to `control`. They are refused until now.
+    /// Starts accepting the other members' reports of their settings, and passes them to `control`.
     pub fn accept_settings(&self, control: ControlHandle) {
         self.0.takes_settings.get_or_init(|| control);
     }
 
-    /// Serves one connection until it ends. Dropping the future ends it, and what is being handled.
+    /// Serves one connection until it ends. Dropping the future closes the connection and cancels its calls.
     pub async fn serve(&self, connection: Connection) {
         let peer = connection.peer;
         if connection.alpn != Alpn::Raft || !peer.roles.control {
@@ -212,7 +212,7 @@ impl RaftServer {
         connection.quic.close(reason.close_code(), b"");
     }
 
-    /// A task per stream: an append being decoded must not hold up a vote.
+    /// Serves each stream in its own task, so that decoding an append does not delay a vote.
     async fn serve_streams(&self, connection: &Connection) -> FrameError {
         let from = (connection.peer.node, connection.level);
         let snapshots = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
@@ -226,13 +226,12 @@ impl RaftServer {
                     streams.spawn(inner.serve_stream(from, quic, stream, Arc::clone(&snapshots)))
                 }
                 Err(reason @ (FrameError::Connection(_) | FrameError::Codec(_))) => return reason,
-                // Given up before its header arrived.
                 Err(reason) => {
                     debug!(node = %from.0, %reason, "Raft stream ended before its header arrived");
                     continue;
                 }
             };
-            // The finished ones; at most as many as QUIC allows streams are left.
+            // Reap the finished tasks. QUIC's stream limit bounds the number of the others.
             while streams.try_join_next().is_some() {}
         }
     }
@@ -266,7 +265,7 @@ impl Inner {
         }
     }
 
-    /// Serves as much of the calls of a node as its cluster may have.
+    /// Serves or refuses a stream's calls, depending on how the caller's cluster relates to this node's.
     async fn meet(
         &self,
         from: (NodeId, Level),
@@ -288,13 +287,13 @@ impl Inner {
         snapshots.close();
         match theirs {
             Some(_) => self.refuse_calls(from, stream, refusal).await,
-            // It may be empty, and ask whether there is a cluster.
+            // A caller that names no cluster may be an empty node that probes for one.
             None => self.serve_calls(from, stream, Some(refusal)).await,
         }
     }
 
-    /// Calls begin in the order they came (appends rely on it) and are answered as they finish. With a `refusal` only
-    /// questions are.
+    /// Starts calls in the order of arrival, which appends rely on, and responds as they finish. With a `refusal`, only
+    /// `Probe` and `LogTrust` are served.
     async fn serve_calls(
         &self,
         from: (NodeId, Level),
@@ -355,7 +354,7 @@ impl Inner {
         replied.await.ok()
     }
 
-    /// The connection stays: the caller would dial again and again, and tell of each time.
+    /// Refuses every call, but keeps the connection open. Otherwise the caller would keep redialling and logging it.
     async fn refuse_calls(
         &self,
         from: (NodeId, Level),

@@ -12,12 +12,12 @@ use quinn::{RecvStream, SendStream, VarInt};
 use raft_store::transport::SnapshotStream;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
-/// Below every call: a snapshot takes what bandwidth is left.
+/// Lower than the priority of any call, so that a snapshot uses only spare bandwidth.
 const PRIORITY: i32 = -1;
-/// What a transfer that was dropped half-way ends with.
+/// The error code with which an unfinished transfer is reset.
 const ABORTED: VarInt = VarInt::from_u32(1);
 
-/// Both halves, at the end that opened the stream and at the end that accepted it alike.
+/// Wraps both halves of a QUIC stream, on either the opening or the accepting side.
 pub(super) fn stream(sender: FrameSender<()>, receiver: FrameReceiver<()>) -> SnapshotStream {
     sender.set_priority(PRIORITY);
     let (recv, read_already) = receiver.into_parts();
@@ -27,12 +27,12 @@ pub(super) fn stream(sender: FrameSender<()>, receiver: FrameReceiver<()>) -> Sn
     }
 }
 
-/// What came in one packet with the header belongs to the snapshot.
+/// Prepends the bytes that were read together with the header, which are the start of the snapshot.
 fn reader(recv: RecvStream, read_already: Bytes) -> impl tokio::io::AsyncRead + Send + Unpin {
     io::Cursor::new(read_already).chain(recv)
 }
 
-/// Resets the stream when dropped unfinished. quinn would end it cleanly, and half a snapshot must not look whole.
+/// Resets the stream if dropped before shutdown. quinn would finish it, and a partial snapshot would look complete.
 struct Writer {
     stream: SendStream,
     finished: bool,
@@ -57,7 +57,7 @@ impl AsyncWrite for Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         if !self.finished {
-            // Fails if the stream is over anyway.
+            // This fails only if the stream is already closed.
             let _ = self.stream.reset(ABORTED);
         }
     }

@@ -45,12 +45,12 @@ fn address(endpoint: &Endpoint) -> String {
     endpoint.local_addr().expect("address").to_string()
 }
 
-/// No test waits for this: it is what a broken test runs into.
+/// A timeout that only a failing test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Responds with the caller and what it said; reads snapshots only as far as it is let.
+/// Responds with the caller's id and the request body. Reads one chunk of a snapshot per permit.
 struct Echo {
-    /// Chunks of a snapshot it may read.
+    /// The permits to read chunks of a snapshot.
     snapshot_reads: Semaphore,
     snapshot_len: AtomicUsize,
     lineage: Lineage,
@@ -102,7 +102,7 @@ impl RaftHandler for Echo {
     }
 }
 
-/// Node 1 answers, node 2 calls.
+/// A server on node 1 and a client on node 2.
 struct Pair {
     authority: Authority,
     echo: Arc<Echo>,
@@ -187,7 +187,7 @@ async fn a_call_too_long_for_a_frame_fails_alone() {
 async fn a_call_to_a_dead_node_fails_in_its_time_and_says_which() {
     let authority = Authority::new();
     let transport = QuicTransport::new(authority.endpoint(2, Roles::CONTROL), Partition::FIRST);
-    // Bound, so that nobody else takes the port, and silent.
+    // A socket that never responds. It stays bound, so that no other test takes the port.
     let dead = std::net::UdpSocket::bind("127.0.0.1:0").expect("bind");
     let link = dead.local_addr().expect("address").to_string();
     let addresses = NodeAddresses { link: link.clone(), ..NodeAddresses::default() };
@@ -272,7 +272,7 @@ async fn half_a_snapshot_does_not_look_whole() {
     assert!(read.is_err(), "{read:?}");
 }
 
-/// Reports what reading the first four bytes of a snapshot, then the rest, ended with.
+/// Reports the results of reading the first four bytes of a snapshot, and then the rest.
 struct Reader(tokio::sync::mpsc::Sender<std::io::Result<usize>>);
 
 impl RaftHandler for Reader {

@@ -30,11 +30,11 @@ use super::{
     snapshot_io,
 };
 
-/// A snapshot waits this long for its stream; openraft tries again.
+/// The time allowed to open a snapshot's stream. After a timeout, openraft retries.
 const SNAPSHOT_OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// A node that is running answers a handshake sooner.
+/// The time allowed for the handshake that reveals a node's level. A running node responds sooner.
 const ASK_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
-/// By then Raft has elected another leader anyway.
+/// The time allowed for a port probe. After this long, Raft has elected another leader anyway.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const NOT_IN_TIME: &str = "connecting timed out";
 
@@ -42,13 +42,13 @@ const NOT_IN_TIME: &str = "connecting timed out";
 pub struct QuicTransport {
     caller: Caller,
     partition: Partition,
-    /// One per target. A node that moved gets a new one; the old one's connection closes when its last call ends.
+    /// One peer per target. A new address replaces the peer, whose connection closes when its last call ends.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     superseded: Notify,
 }
 
 impl QuicTransport {
-    /// Dials through `endpoint`, for a member of `partition`.
+    /// Creates a transport that dials through `endpoint`, for a member of `partition`.
     pub fn new(endpoint: Endpoint, partition: Partition) -> Self {
         Self {
             caller: Caller { endpoint, cluster: Arc::default(), spares_older: Arc::default(), fences: false },
@@ -58,19 +58,20 @@ impl QuicTransport {
         }
     }
 
-    /// Makes every member of an earlier cluster that it connects to fence itself.
+    /// Makes members of an earlier cluster fence themselves when this transport connects to them.
     #[must_use]
     pub fn fencing(mut self) -> Self {
         self.caller.fences = true;
         self
     }
 
-    /// Waits until a node has answered that it took the place of this node's cluster.
+    /// Waits until a node responds that its cluster has superseded this node's, and that this node must fence itself.
     pub async fn superseded(&self) {
         self.superseded.notified().await;
     }
 
-    /// `is_question`: it may be asked at an address that is not the member's, which must not cost the member its connection.
+    /// Returns the peer for `target`, creating one if the address is new. With `is_question`, the address may be wrong,
+    /// so an open connection to another address is not replaced.
     fn peer(&self, target: NodeId, address: &str, is_question: bool) -> Arc<Peer> {
         let mut peers = self.peers.lock();
         let new = || Arc::new(Peer::new(self.caller.clone(), target, address.to_owned()));
@@ -100,7 +101,7 @@ impl QuicTransport {
         let (answer, answered) = oneshot::channel();
         let sent =
             timeout_at(deadline, link.lane(&frame).send(Call { frame, answer })).await.map_err(timed_out)?;
-        // The lane is gone and the call with it: it never left.
+        // The lane has ended, so the call was never sent.
         sent.map_err(|_| unreachable(link.close_reason()))?;
         let answered = timeout_at(deadline, answered).await.map_err(timed_out)?;
         let (reason, superseded) = match answered.map_err(|_| broken(link.close_reason()))? {
@@ -130,7 +131,7 @@ impl QuicTransport {
     }
 }
 
-/// The connection to a peer, made if there is none.
+/// Returns the connection to a peer, dialling if there is none.
 async fn link(peer: &Peer, deadline: Instant) -> Result<Link, TransportError> {
     match timeout_at(deadline, peer.link()).await {
         Ok(link) => link.map_err(|reason| unreachable(peer, reason)),
@@ -180,7 +181,7 @@ impl Transport for QuicTransport {
         })
     }
 
-    /// At the API's address, because that is TCP: what says that nobody has a UDP port is rationed, and often filtered.
+    /// Probes the API's TCP port, because the ICMP errors for a closed UDP port are rate-limited and often filtered.
     fn probe_port<'a>(&'a self, _: NodeId, addresses: &'a NodeAddresses) -> BoxFuture<'a, PortState> {
         Box::pin(async move {
             // Health: the caller gets the outcome.

@@ -25,7 +25,7 @@ pub struct WakeCaller {
 }
 
 impl WakeCaller {
-    /// Dials through `endpoint`, when it first calls.
+    /// Creates a caller that dials through `endpoint` on its first call.
     pub fn new(endpoint: Endpoint, partition: Partition, group: ControlGroup) -> Self {
         Self { transport: QuicTransport::new(endpoint, partition), group }
     }

@@ -40,9 +40,9 @@ const JOBS_PER_SWEEP: usize = 4_096;
 pub struct Wake {
     /// Must be passed to [`WakeSender::respond`].
     pub ticket: Ticket,
-    /// Where to send.
+    /// The address to send the wake to.
     pub address: AddressRow,
-    /// What to send.
+    /// The wake's content.
     pub content: Arc<Content>,
 }
 
@@ -62,7 +62,7 @@ pub struct Ticket {
     is_native: bool,
 }
 
-/// What has become of an attempt.
+/// The outcome of an attempt.
 #[derive(Debug)]
 pub enum WakeOutcome {
     /// The attempt was made.
@@ -129,7 +129,7 @@ impl WakeSender {
 
     /// Returns whether [`Self::load_jobs`] has work to do.
     pub fn has_new_jobs(&mut self) -> bool {
-        // Who is quiet depends on the time, which the first round brings.
+        // Quiet hours depend on the time, which is unknown until the first round.
         if self.now_ms == 0 && self.tables.has_quiet_hours() {
             return false;
         }

@@ -65,7 +65,7 @@ impl Shares {
         self.turns.set_live(no, live && !self.paused.contains_key(&no));
     }
 
-    /// Gives a member nothing until [`Self::end_pause`]. Returns what it holds: each push with its share.
+    /// Assigns a member no pushes until [`Self::end_pause`]. Returns the pushes that it holds, each with its share.
     pub(in crate::leader) fn pause(&mut self, member: TerminalNo) -> Vec<(PushId, TerminalSet)> {
         *self.paused.entry(member).or_default() += 1;
         self.turns.set_live(member, false);
@@ -208,8 +208,8 @@ impl Shares {
         self.refresh_member(cx, roster, handed, no);
     }
 
-    /// Called when a resuming edge is told to close a member's connection. What the member holds exclusively goes to nobody
-    /// else until [`Self::restore`] knows whether the edge has it.
+    /// Called when a resuming edge is told to close a member's connection. The member's exclusive pushes are not
+    /// reassigned until [`Self::restore`] knows whether the edge has them.
     pub(in crate::leader) fn member_not_restored(
         &mut self,
         cx: &Context,
@@ -500,9 +500,9 @@ impl Shares {
         }
     }
 
-    /// A member that has left has written what it still holds, because its edge has returned the rest. With QoS 2 such a push
-    /// goes to nobody else ([MQTT-4.8.2-5]). A persistent session has recorded what it had begun, and an edge after
-    /// 0.2.0 settles the push itself.
+    /// Settles the QoS 2 pushes that a departed member still holds. They were written, because its edge has returned
+    /// the rest, so no other member may get them ([MQTT-4.8.2-5]). A persistent session has recorded the deliveries
+    /// that it began, and an edge after 0.2.0 settles such a push itself.
     fn settle_written(
         &mut self,
         cx: &Context,
@@ -542,7 +542,7 @@ impl Shares {
                 || cx.tables.memberships(member).into_iter().any(|(_, granted)| granted == Qos::ExactlyOnce))
     }
 
-    /// Called when no edge will report what was written to these terminals. What they hold exclusively goes to no other
+    /// Called when no edge will report the pushes written to these terminals. Their exclusive pushes go to no other
     /// member ([MQTT-4.8.2-5]).
     pub(in crate::leader) fn members_lost(&mut self, cx: &Context, terminals: &TerminalSet) {
         let members = self.turns.members().filter(|no| terminals.contains(*no));

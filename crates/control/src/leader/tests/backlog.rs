@@ -23,7 +23,7 @@ fn waits(w: &World, queue: Queue) -> bool {
     w.tables.earliest(queue, u64::MAX).is_some()
 }
 
-/// Settled at once, since nobody subscribes.
+/// Sends pushes that have no subscribers, and are therefore settled at once.
 fn push_to_nobody(w: &mut World, count: usize) {
     for _ in 0..count {
         w.push_news(Qos::AtLeastOnce);

@@ -180,7 +180,7 @@ impl World {
             for action in actions {
                 match action {
                     Action::Control(link, frame) => self.record(link, Sent::Control(frame)),
-                    // What these add to the plain replies is tested with real edges.
+                    // The fields that these variants add to the plain replies are tested with real edges.
                     Action::Session(
                         link,
                         SessionReply { request, body: SessionReplyBody::Rebound(bound, _) },
