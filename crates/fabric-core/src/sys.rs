@@ -5,32 +5,32 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{EdgeMs, NodeId, link::Stats};
 
-/// Topics and what they show, by topic.
+/// The value of each topic.
 pub type Values = BTreeMap<String, String>;
 
-/// Whether all topics a valid filter matches are `$SYS` topics; no other filter matches one ([MQTT-4.7.2-1]).
+/// Returns whether a valid filter is under `$SYS`. No other filter matches a `$SYS` topic ([MQTT-4.7.2-1]).
 pub fn is_sys(filter: &str) -> bool {
     filter == "$SYS" || filter.starts_with("$SYS/")
 }
 
-/// The machine behind the `$SYS` topics of one edge. Times are milliseconds of the caller's clock.
+/// The state behind one edge's `$SYS` topics. Times are milliseconds on the caller's clock.
 #[derive(Clone, Debug)]
 pub struct SysTopics {
     node: NodeId,
     version: &'static str,
     started_ms: EdgeMs,
     sampled_ms: EdgeMs,
-    /// Most connections at once, as sampled.
+    /// The highest sampled number of connections.
     maximum: [u64; 2],
     loads: [Loads; 2],
     told: Values,
 }
 
-/// Which of the two: indexes of `maximum` and `loads`.
+/// The indexes into `maximum` and `loads`.
 const CLUSTER: usize = 0;
 const OWN: usize = 1;
 
-/// Averages over time.
+/// The moving averages of the counters.
 #[derive(Clone, Debug, Default)]
 struct Loads {
     messages_received: Load,
@@ -42,7 +42,7 @@ struct Loads {
     connections: Load,
 }
 
-/// Events per minute, as averages over the last minutes: each moves towards the present rate, the shorter the faster.
+/// A counter's events per minute, as exponential moving averages over each period in `MINUTES`.
 #[derive(Clone, Debug, Default)]
 struct Load {
     total: u64,
@@ -52,7 +52,7 @@ struct Load {
 const MINUTES: [u32; 3] = [1, 5, 15];
 
 impl SysTopics {
-    /// Nothing has happened yet.
+    /// Creates the state of an edge that starts at `now_ms`.
     pub fn new(node: NodeId, version: &'static str, now_ms: EdgeMs) -> Self {
         Self {
             node,
@@ -65,7 +65,7 @@ impl SysTopics {
         }
     }
 
-    /// Looks at the counters: averages move on. Answers the topics whose value is another than last time.
+    /// Updates the averages from the counters, and returns the topics whose values have changed since the last sample.
     pub fn sample(&mut self, now_ms: EdgeMs, own: Stats, cluster: Stats) -> Values {
         let elapsed_ms = now_ms.ms_since(self.sampled_ms);
         self.sampled_ms = now_ms;
@@ -81,7 +81,7 @@ impl SysTopics {
         changed
     }
 
-    /// What every topic shows now.
+    /// Returns the current value of every topic.
     pub fn values(&self, now_ms: EdgeMs, own: Stats, cluster: Stats) -> Values {
         let mut values = Values::new();
         let uptime_s = now_ms.ms_since(self.started_ms) / 1_000;
@@ -93,7 +93,7 @@ impl SysTopics {
             counters(stats, self.maximum[which].max(stats.connected), &mut put);
             self.loads[which].put(&mut put);
         }
-        // Sessions and retained messages are the cluster's: no node has its own.
+        // Sessions and retained messages are counted only for the cluster, not per node.
         clients_total(cluster, |name, count| drop(values.insert(name.to_owned(), count.to_string())));
         values
     }
@@ -118,7 +118,7 @@ fn counters(stats: Stats, maximum: u64, put: &mut impl FnMut(&str, String)) {
     }
 }
 
-/// Clients without a session to keep are in `connected` alone, so that the others are at least the rest of the sessions.
+/// `connected` includes clients without a stored session, so `disconnected` is only a lower bound.
 fn clients_total(cluster: Stats, mut put: impl FnMut(&str, u64)) {
     let disconnected = cluster.sessions.saturating_sub(cluster.connected);
     put("$SYS/broker/clients/disconnected", disconnected);
@@ -159,7 +159,7 @@ impl Loads {
 
 impl Load {
     fn sample(&mut self, total: u64, elapsed_ms: u64) {
-        // An edge that left took its share of the cluster's total along: that is no negative load.
+        // The cluster's total falls when an edge leaves, which must not count as a negative load.
         let events = total.saturating_sub(self.total);
         self.total = total;
         if elapsed_ms == 0 {

@@ -1,51 +1,51 @@
 //! A token bucket: a rate limit that allows bursts. The caller supplies the time.
 
-/// How fast a bucket fills, and how much it holds.
+/// The refill rate and capacity of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     per_s: u64,
     burst: u64,
 }
 
-/// A bucket of tokens. It is taken from after the fact, when the size of something is known, and may then be in debt;
-/// whoever uses it takes nothing in while it is. So a debt is at most one item's, and over time the rate holds whatever
-/// the sizes. Times are milliseconds of the caller's clock.
+/// A token bucket that may go into debt. Tokens are taken after an item is admitted, when its size is known, and the
+/// caller admits nothing during a debt. The debt is therefore at most one item's, and the long-term rate holds for
+/// items of any size. Times are milliseconds on the caller's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenBucket {
-    /// Thousandths of a token as of `at_ms`; below zero: debt.
+    /// The level at `at_ms`, in thousandths of a token. A negative level is a debt.
     level_milli: i64,
     at_ms: u64,
 }
 
 impl Rate {
-    /// `per_s` tokens a second, and at most `burst` at once. `None` for 0: there is no limit.
+    /// Creates a rate of `per_s` tokens per second with a capacity of `burst`, or `None` (no limit) if `per_s` is 0.
     pub fn new(per_s: u64, burst: u64) -> Option<Self> {
         (per_s > 0).then_some(Self { per_s, burst: burst.max(1) })
     }
 }
 
 impl TokenBucket {
-    /// A full bucket.
+    /// Creates a full bucket.
     pub fn full(rate: Rate, now_ms: u64) -> Self {
         Self { level_milli: milli(rate.burst), at_ms: now_ms }
     }
 
-    /// Takes `count` tokens, there or not.
+    /// Takes `count` tokens, going into debt if there are too few.
     pub fn take(&mut self, rate: Rate, now_ms: u64, count: u64) {
         self.level_milli = self.level(rate, now_ms).saturating_sub(milli(count));
         self.at_ms = now_ms.max(self.at_ms);
     }
 
-    /// How long until something may be taken in; 0: now.
+    /// Returns the time until the next item may be admitted, or 0 if it may be admitted now.
     pub fn wait_ms(&self, rate: Rate, now_ms: u64) -> u64 {
         match self.level(rate, now_ms) {
             1.. => 0,
-            // A token a second is a thousandth of one per millisecond.
+            // One token per second is one thousandth of a token per millisecond.
             debt => debt.unsigned_abs() / rate.per_s + 1,
         }
     }
 
-    /// Whether it is as one that nothing was ever taken from.
+    /// Returns whether the bucket is full, and thus equivalent to a new one.
     pub fn is_full(&self, rate: Rate, now_ms: u64) -> bool {
         self.level(rate, now_ms) == milli(rate.burst)
     }

@@ -25,7 +25,7 @@ pub use self::{
     text::Text,
 };
 
-/// What ends a value that is not quoted.
+/// Returns whether `c` ends an unquoted value.
 fn ends_value(c: char) -> bool {
     c.is_whitespace() || matches!(c, '(' | ')' | ',')
 }

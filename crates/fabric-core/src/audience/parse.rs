@@ -14,21 +14,21 @@ use cluster_proto::{
 use super::ends_value;
 use crate::profile::{parse_language, parse_time_zone};
 
-/// What is wrong, and where.
+/// An error in an audience expression, with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
-    /// The text around the place.
+    /// An excerpt of the text around the error.
     shown: String,
-    /// Where in `shown`, in characters.
+    /// The error's offset in `shown`, in characters.
     column: usize,
-    /// Where in the whole text, in characters.
+    /// The error's offset in the whole text, in characters.
     character: usize,
     at: usize,
     why: String,
     is_too_large: bool,
 }
 
-/// Characters shown on each side of the place.
+/// The most characters that are shown on each side of an error.
 const SHOWN_MAX: usize = 60;
 const LEAVES: [&str; 22] = [
     "terminal:",
@@ -55,7 +55,7 @@ const LEAVES: [&str; 22] = [
     "address:",
 ];
 
-/// Reads an audience expression.
+/// Parses an audience expression.
 pub fn parse(text: &str) -> Result<Audience, ParseError> {
     let mut parser = Parser::new(text);
     let audience = parser.any_of()?;
@@ -75,7 +75,7 @@ pub fn names_user(text: &str) -> bool {
 struct Parser<'a> {
     text: &'a str,
     at: usize,
-    /// How many parentheses and `not`s are open: the depth of the recursion.
+    /// The recursion depth: the number of open parentheses and `not`s.
     nesting: usize,
     leaves: usize,
     names: usize,
@@ -112,7 +112,7 @@ impl<'a> Parser<'a> {
         Ok(combine(members))
     }
 
-    /// A leaf, or what `not` and parentheses hold together. Takes the spaces around it.
+    /// Parses a leaf, a `not`, `users(…)` or a parenthesised expression, and skips the spaces around it.
     fn one(&mut self) -> Result<Audience, ParseError> {
         self.skip_spaces();
         let start = self.at;
@@ -141,7 +141,7 @@ impl<'a> Parser<'a> {
         inside: fn(&mut Self) -> Result<Audience, ParseError>,
     ) -> Result<Audience, ParseError> {
         self.nesting += 1;
-        // Only bounds the recursion: `not (` is one level of the expression, whose depth is looked at when it is whole.
+        // This only bounds the recursion: `not (` nests twice for one level. `parse` checks the exact depth afterwards.
         if self.nesting > 2 * AUDIENCE_DEPTH_MAX {
             return Err(self.too_large(
                 start,
@@ -264,7 +264,7 @@ impl<'a> Parser<'a> {
         check(value).map_err(|error| self.error_at(at, error))
     }
 
-    /// Reads values separated by commas as an `or` of leaves. `leaf` is told whether its value is the first.
+    /// Parses comma-separated values as an `or` of leaves. The second argument of `leaf` is true for the first value.
     fn alternatives(
         &mut self,
         leaf: impl Fn(&mut Self, bool) -> Result<Audience, ParseError>,
@@ -281,7 +281,7 @@ impl<'a> Parser<'a> {
         let at = self.at;
         match self.comparison() {
             Some(Ok(comparison)) => return Ok(Audience::Compared(comparison)),
-            // A key may have `<` and `>`: where an `=` follows, it is such a one.
+            // A key may contain `<` and `>`, so an invalid comparison with an `=` is parsed again as `key=value`.
             Some(Err(error)) if !self.text[at..self.at].contains('=') => return Err(error),
             _ => self.at = at,
         }
@@ -321,7 +321,7 @@ impl<'a> Parser<'a> {
         Ok(value)
     }
 
-    /// `None`: no relation follows the key.
+    /// Parses a comparison. Returns `None` if no relation follows the key.
     fn comparison(&mut self) -> Option<Result<Comparison, ParseError>> {
         let at = self.at;
         let (key, _) = self.value(&['=', '<', '>']).ok()?;
@@ -343,7 +343,7 @@ impl<'a> Parser<'a> {
         self.digits().parse().map(PushId).map_err(|_| self.error_at(at, "expected the id of a push"))
     }
 
-    /// Of one push, or of those with a label.
+    /// Parses a push id, or a label that selects several pushes.
     fn of_pushes(&mut self, who: Who) -> Result<Audience, ParseError> {
         let at = self.at;
         let is_label = self.value(&['=']).is_ok() && self.takes("=");
@@ -377,7 +377,7 @@ impl<'a> Parser<'a> {
             .ok_or_else(|| self.error_at(at, "the slice is empty: its end must be greater than its start"))
     }
 
-    /// Whole days.
+    /// Parses a number of days, such as `30d`.
     fn seen(&mut self) -> Result<u8, ParseError> {
         let at = self.at;
         let days = self.digits().parse::<u8>().ok().filter(|days| (1..=SEEN_DAYS_MAX).contains(days));
@@ -389,7 +389,7 @@ impl<'a> Parser<'a> {
         Ok(days)
     }
 
-    /// In hundredths.
+    /// Parses a percentage into hundredths of a percent.
     fn percent(&mut self) -> Result<u16, ParseError> {
         let at = self.at;
         let whole = self.digits();
@@ -407,7 +407,7 @@ impl<'a> Parser<'a> {
         percentage.ok_or_else(|| self.error_at(at, "expected a percentage from 0 to 100"))
     }
 
-    /// A value, and whether it was quoted.
+    /// Parses a value, and also returns whether it was quoted.
     fn value(&mut self, ends: &[char]) -> Result<(String, bool), ParseError> {
         let start = self.at;
         if self.takes("\"") {
@@ -451,7 +451,7 @@ impl<'a> Parser<'a> {
         &self.text[self.at..]
     }
 
-    /// The letters that come next.
+    /// Returns the letters at the current position, without consuming them.
     fn word(&self) -> &'a str {
         self.rest().split(|c: char| !c.is_alphabetic()).next().unwrap_or_default()
     }
@@ -462,7 +462,7 @@ impl<'a> Parser<'a> {
         is_next
     }
 
-    /// An operator, which is a whole word.
+    /// Consumes `operator` if it is the whole next word.
     fn takes_word(&mut self, operator: &str) -> bool {
         self.word() == operator && self.takes(operator)
     }
@@ -484,7 +484,7 @@ impl<'a> Parser<'a> {
         let character = before.chars().count();
         let skipped = character.saturating_sub(SHOWN_MAX);
         let ellipsis = if skipped > 0 { "…" } else { "" };
-        // A control character would break the picture.
+        // A control character would misalign the caret under the excerpt.
         let visible = |c: char| if c.is_control() { '\u{fffd}' } else { c };
         let around = before.chars().skip(skipped).chain(after.chars().take(SHOWN_MAX)).map(visible);
         let shown = ellipsis.chars().chain(around).collect();
@@ -502,17 +502,17 @@ fn expected() -> String {
 }
 
 impl ParseError {
-    /// The byte the error is at.
+    /// Returns the byte offset of the error.
     pub fn at(&self) -> usize {
         self.at
     }
 
-    /// The character the error is at, as the text names it: the first is 1.
+    /// Returns the position of the error in characters, counted from 1 as in the error message.
     pub fn character(&self) -> usize {
         self.character + 1
     }
 
-    /// Whether the text can be read, but has more of something than an audience may.
+    /// Returns whether the expression was refused for exceeding a size limit, rather than for its syntax.
     pub fn is_too_large(&self) -> bool {
         self.is_too_large
     }
@@ -645,7 +645,7 @@ mod tests {
         reads("terminal:\"tv (1), or so\",tv-2", Audience::Terminals(vec![id("tv (1), or so"), id("tv-2")]));
         reads("tag:\"a key\"=\"say \\\"hi\\\" \\\\\"", tag("a key", "say \"hi\" \\"));
         reads("tag:k=\"\"", tag("k", ""));
-        // Only at the beginning is a quote a quote.
+        // A quotation mark is special only at the start of a value.
         reads("terminal:tv-19\"", Audience::Terminals(vec![id("tv-19\"")]));
     }
 

@@ -6,7 +6,7 @@ use cluster_proto::{Audience, TerminalId, compare::Comparison};
 
 use super::ends_value;
 
-/// An audience as it is written.
+/// Displays an audience in its text form.
 #[derive(Clone, Copy, Debug)]
 pub struct Text<'a>(pub &'a Audience);
 
@@ -123,7 +123,7 @@ fn quoted(f: &mut fmt::Formatter<'_>, value: &str) -> fmt::Result {
     f.write_char('"')
 }
 
-/// With no more decimals than it needs.
+/// Writes a percentage without trailing zeros in its decimals.
 fn percent(f: &mut fmt::Formatter<'_>, hundredths: u16) -> fmt::Result {
     let whole = hundredths / 100;
     let part = hundredths % 100;

@@ -202,7 +202,7 @@ pub struct Publish {
     pub expiry_s: Option<u32>,
     /// Topic Alias.
     pub topic_alias: Option<u16>,
-    /// Subscription Identifiers; only to terminals.
+    /// Subscription Identifiers, which only packets to terminals have.
     pub subscription_ids: Vec<u32>,
 }
 

@@ -7,24 +7,24 @@ use std::{
 
 use super::support::*;
 
-/// Most pushes of a conversation, about.
+/// The approximate limit on pushes per conversation, because the model scans all pushes repeatedly.
 const PUSHES_MAX: u64 = 2_000;
 
 #[derive(Clone, Debug)]
 pub enum Input {
     Packet(Packet),
-    /// Answers one of those in flight: PUBACK, PUBREC or PUBCOMP, as its exchange has it.
+    /// Acknowledges the nth delivery in flight, with PUBACK or PUBREC and this reason code, or with PUBCOMP.
     Answered(usize, u8),
     Authenticated(bool),
     Bound(bool),
-    /// Answers one of the open requests.
+    /// Completes the nth pending request, successfully or not.
     Answer(usize, bool),
     Push {
         qos: Qos,
         urgent: bool,
         missing: bool,
         ttl_ms: Option<u64>,
-        /// More of the same kind behind it.
+        /// The number of further pushes with the same parameters.
         more: u8,
     },
     /// Answers a pull.
@@ -53,30 +53,29 @@ pub enum Input {
 struct InFlight {
     push: PushId,
     qos: Qos,
-    /// PUBREC was sent.
+    /// Whether the terminal has sent PUBREC.
     received: bool,
-    /// PUBREL came.
     got_pubrel: bool,
 }
 
-/// What the outside knows, and what it checks.
+/// The model of the terminal and the leader, against which the session's actions are checked.
 struct World {
     terminal: Terminal,
     window: usize,
     last_push: u64,
-    /// All that was ever dispatched, with its message: what the leader knows.
+    /// Every push dispatched so far, with its message.
     pushes: BTreeMap<PushId, Queued<Arc<Message>>>,
     in_flight: BTreeMap<u16, InFlight>,
-    /// What the terminal's PUBACK or PUBREC makes of a push.
+    /// The outcome that the terminal's PUBACK or PUBREC implies for each push.
     acknowledged: BTreeMap<PushId, Outcome>,
-    /// The leader takes the terminal for live.
+    /// Whether the leader considers the terminal live.
     live: bool,
     withdrawn: BTreeSet<PushId>,
     settled: BTreeSet<PushId>,
     not_written: BTreeSet<PushId>,
     requests: Vec<Out>,
     pulled: Option<(After, u16)>,
-    /// The last pushes whose PUBLISH was written.
+    /// The last push of each priority whose PUBLISH was written.
     last_written: After,
     closed: bool,
 }
@@ -121,7 +120,7 @@ impl World {
         queued
     }
 
-    /// What the leader would call owed.
+    /// Returns whether the leader still owes this push to the terminal.
     fn is_owed(&self, queued: &Queued<Arc<Message>>) -> bool {
         let expired = queued.head.expires_at_ms() <= self.terminal.now;
         !expired && !self.settled.contains(&queued.head.id()) && !self.withdrawn.contains(&queued.head.id())
@@ -151,7 +150,6 @@ impl World {
                 self.terminal.answer(|session, at, out| session.handle_bound(at, result, out))
             }
             Input::Answer(n, ok) => self.answer(n, ok),
-            // What is owed is looked through again and again.
             Input::Push { .. } if self.last_push > PUSHES_MAX => return,
             Input::Push { qos, urgent, missing, ttl_ms, more } => {
                 self.push(qos, urgent, missing, ttl_ms, more)
@@ -195,7 +193,7 @@ impl World {
             if missing {
                 queued.message = None;
             }
-            // The leader sends to those it takes for live, and what is urgent to everyone.
+            // The leader sends ordinary pushes only to live terminals, and urgent pushes to all.
             if self.live || urgent {
                 out.extend(self.terminal.queue(queued));
             }
@@ -209,14 +207,14 @@ impl World {
         assert!(!self.closed || shown == OfferResult::NotWanted);
     }
 
-    /// Nothing that is asked for again is answered on another link.
+    /// Forgets the pull and the requests for retained messages, which the session repeats on a new link.
     fn forget_link(&mut self) {
         self.pulled = None;
         self.live = false;
         self.requests.retain(|request| !matches!(request, Action::Retained { .. }));
     }
 
-    /// Resume has told the leader what a paused terminal holds: it sends the rest, or has it pull.
+    /// Models a resume. The leader sends a paused terminal its missing pushes, or makes it pull if there are too many.
     fn resume(&mut self) -> Vec<Out> {
         let is_paused = self.terminal.session.is_paused();
         let held: BTreeSet<_> = self.terminal.session.in_flight().map(|(push, _)| push).collect();
@@ -240,13 +238,13 @@ impl World {
     fn payload(&mut self, push: PushId, gone: bool) -> Vec<Out> {
         let message = self.pushes.get(&push).and_then(|queued| queued.message.clone()).filter(|_| !gone);
         if gone {
-            // Only what was settled or purged is gone.
+            // A payload is gone only if its push was settled or purged.
             self.withdrawn.insert(push);
         }
         self.terminal.answer(|session, at, out| session.handle_payload(at, push, message, out))
     }
 
-    /// The terminal sends a packet; what it answers to a delivery is noted first.
+    /// Sends a packet from the terminal, after recording it in the model if it acknowledges a delivery.
     fn send(&mut self, packet: Packet) -> Vec<Out> {
         match &packet {
             Packet::PubAck(ack) if self.qos_of(ack.packet_id) == Some(QOS1) => self.acknowledge(*ack, true),
@@ -319,7 +317,7 @@ impl World {
                 && self.is_owed(queued)
         };
         let mut page: Vec<_> = self.pushes.values().filter(is_next).cloned().collect();
-        // Sorted by nothing else: each priority keeps its order.
+        // The sort is stable, so each priority keeps its order.
         page.sort_by_key(|queued| !queued.head.is_urgent());
         let count = usize::from(count.min(max as u8));
         let live = live && page.len() <= count;
@@ -328,11 +326,11 @@ impl World {
         self.terminal.answer(|session, at, out| session.handle_owed(at, page, live, out))
     }
 
-    /// Socket, link and terminal at their best: everything that is owed arrives.
+    /// Restores the socket and the link, acknowledges everything, and checks that every owed push is delivered.
     fn heal(&mut self) {
         self.apply(Input::Room(ROOM));
         self.apply(Input::LinkReady);
-        // With a window of one, each round delivers one.
+        // With a window of one, each round delivers only one push.
         for _ in 0..2_000 + 2 * self.last_push {
             let quiet = self.pulled.is_none() && self.requests.is_empty() && self.in_flight.is_empty();
             if self.closed || (quiet && self.terminal.session.in_flight().next().is_none()) {
@@ -416,7 +414,7 @@ impl World {
 
     fn check_receipt(&mut self, push: PushId, outcome: Outcome) {
         match outcome {
-            // Asked for again, a settled push is not known any more: then this changes nothing.
+            // The session forgets a settled push, so withdrawing it reports `NotWritten`, which changes nothing.
             Outcome::NotWritten => {
                 assert!(self.withdrawn.contains(&push));
                 self.not_written.insert(push);
@@ -437,17 +435,17 @@ impl World {
     }
 }
 
-/// What is going to happen to one connection.
+/// The scripted inputs of one connection.
 #[derive(Clone, Debug)]
 pub struct Conversation {
     pub connect: Connect,
-    /// Whether it gets as far as CONNACK and caught up before the inputs come.
+    /// Whether the terminal gets CONNACK and catches up before `inputs` are applied.
     pub opened: bool,
     pub inputs: Vec<Input>,
 }
 
 impl Conversation {
-    /// Has it happen; panics where something does not hold.
+    /// Runs the conversation, and panics if a check fails.
     pub fn hold(self) {
         let mut world = World::new(self.connect);
         if self.opened {

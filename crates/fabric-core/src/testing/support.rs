@@ -49,12 +49,12 @@ impl Terminal {
         Self { session: Session::new(Arc::new(config), EdgeMs(0), 0xABC), now: EdgeMs(0), room: ROOM }
     }
 
-    /// A terminal with CONNACK, caught up: live. Its session outlives the connection.
+    /// Returns a terminal with a persistent session that has received CONNACK and caught up.
     pub fn live(version: ProtocolVersion) -> Self {
         Self::live_with(connect(version), bound())
     }
 
-    /// The same, with a session that ends with its connection.
+    /// Like `live`, but the session ends with its connection.
     pub fn passing(version: ProtocolVersion) -> Self {
         let (session, no) = (Some(SessionId(1)), Some(NO));
         Self::live_with(connect(version), Bound { session, no, ..bound_clean() })
@@ -66,7 +66,7 @@ impl Terminal {
         terminal
     }
 
-    /// A terminal with CONNACK, whose first pull is not answered yet.
+    /// Returns a terminal that has received CONNACK, and whose first pull is pending.
     pub fn bound(connect: Connect, bound: Bound) -> Self {
         let mut terminal = Self::opened(connect, grant());
         terminal.bind(bound);
@@ -74,7 +74,7 @@ impl Terminal {
         terminal
     }
 
-    /// Authenticated, and not bound yet.
+    /// Returns a terminal that is authenticated but not bound yet.
     pub fn opened(connect: Connect, grant: Grant) -> Self {
         let mut terminal = Self::new(SessionConfig::default());
         terminal.connect(connect);
@@ -82,7 +82,7 @@ impl Terminal {
         terminal
     }
 
-    /// A live MQTT 5 terminal that is held to the Receive Maximum.
+    /// Returns a live MQTT 5 terminal that is disconnected if it exceeds the Receive Maximum.
     pub fn strict(bound: Bound) -> Self {
         let mut terminal =
             Self::new(SessionConfig { strict_receive_maximum: true, ..SessionConfig::default() });
@@ -109,12 +109,12 @@ impl Terminal {
     ) -> Vec<Out> {
         let (at, mut out) = (self.at(), Vec::new());
         input(&mut self.session, at, &mut out);
-        // It is only counted and logged.
+        // `PublishDenied` only feeds a metric and the log.
         out.retain(|action| !matches!(action, Action::PublishDenied { .. }));
         out
     }
 
-    // -------------------------------------------------------- what the terminal does
+    // -------------------------------------------------------- inputs from the terminal
 
     pub fn send(&mut self, packet: Packet) -> Vec<Out> {
         self.answer(|session, at, out| session.handle_packet(at, packet, out))
@@ -153,7 +153,7 @@ impl Terminal {
         self.answer(|session, at, out| session.handle_timeout(at, out))
     }
 
-    // -------------------------------------------------------- what the leader does
+    // -------------------------------------------------------- inputs from the leader
 
     pub fn authenticate(&mut self) -> Vec<Out> {
         self.answer(|session, at, out| session.handle_authenticated(at, Ok(grant()), out))
@@ -163,7 +163,7 @@ impl Terminal {
         self.resume(bound, Vec::new())
     }
 
-    /// Binds a session that goes on with these.
+    /// Binds a session that resumes the deliveries in `outbound`.
     pub fn resume(&mut self, bound: Bound, outbound: Vec<Queued<Arc<Message>>>) -> Vec<Out> {
         self.answer(|session, at, out| session.handle_bound(at, Ok((bound, outbound)), out))
     }
@@ -188,7 +188,7 @@ impl Terminal {
         self.answer(|session, at, out| session.handle_published(at, request, Ok(outcome), out))
     }
 
-    /// The log takes what these ask for.
+    /// Completes the first request in `asked` as an accepted publish.
     pub fn accepted(&mut self, asked: &[Out]) -> Vec<Out> {
         self.published(request(asked), PublishOutcome::Accepted)
     }
@@ -212,7 +212,7 @@ impl Terminal {
 
     // -------------------------------------------------------- subscriptions
 
-    /// Subscribes, has it committed, and gives what follows.
+    /// Subscribes, commits the change if one is requested, and returns the resulting actions.
     pub fn subscribed(&mut self, filters: Vec<SubscribeFilter>) -> Vec<Out> {
         let out = self.send(Packet::Subscribe(Subscribe { packet_id: 77, filters }));
         let asks = out.iter().any(|action| matches!(action, Action::Subscribe { .. }));
@@ -246,7 +246,7 @@ pub fn connect(version: ProtocolVersion) -> Connect {
     }
 }
 
-/// CONNECT of MQTT 5 with some properties.
+/// Returns an MQTT 5 CONNECT whose properties `change` has modified.
 pub fn connect_with(change: impl FnOnce(&mut ConnectProperties)) -> Connect {
     let mut connect = connect(V5);
     change(&mut connect.properties);
@@ -266,7 +266,7 @@ pub fn grant() -> Grant {
     }
 }
 
-/// A terminal that may do only this.
+/// Returns permissions that allow only these filters.
 pub fn permissions(publish: &[&str], subscribe: &[&str]) -> Permissions {
     let owned = |filters: &[&str]| filters.iter().map(|filter| (*filter).to_owned()).collect::<Vec<_>>();
     Permissions::new(&grant().terminal, Some(&owned(publish)), Some(&owned(subscribe)))
@@ -285,7 +285,7 @@ pub fn bound() -> Bound {
     }
 }
 
-/// A session that ends with its connection, of a client nobody registered.
+/// Returns the binding of an unregistered client whose session ends with its connection.
 pub fn bound_clean() -> Bound {
     Bound { no: None, session: None, session_expiry_s: 0, ..bound() }
 }
@@ -320,17 +320,17 @@ pub fn expiring<M>(at_ms: EdgeMs, queued: Queued<M>) -> Queued<M> {
     Queued { head: queued.head.with_expiry(at_ms), ..queued }
 }
 
-/// Nothing urgent was queued.
+/// Returns the pull position after the ordinary push `last`, with no urgent push queued.
 pub fn ordinary(last: u64) -> After {
     After { ordinary: PushId(last), ..After::default() }
 }
 
-/// A push that no subscription lowers: its audience names the terminal.
+/// Returns a push whose audience names the terminal, so that no subscription lowers its QoS.
 pub fn identity(id: u64, qos: Qos) -> Queued<Arc<Message>> {
     queued(id, Arc::new(Message { kind: PushKind::Identity, ..(*message(qos)).clone() }))
 }
 
-/// A push for the share, given to this member.
+/// Returns a push for `SHARE` that is assigned to this terminal.
 pub fn shared(id: u64, qos: Qos) -> Queued<Arc<Message>> {
     Queued { shared: Some(Shared::new(SHARE, QOS2)), ..queued(id, message(qos)) }
 }
@@ -357,7 +357,7 @@ pub fn replicated(filter: &str, qos: Qos) -> Subscription {
     Subscription { filter: filter.to_owned(), qos, options: SubscriptionOptions::default() }
 }
 
-// ------------------------------------------------------------ reading what came out
+// ------------------------------------------------------------ inspecting actions
 
 pub fn connack(out: &[Out]) -> &ConnAck {
     let found = out.iter().find_map(|action| match action {
@@ -374,7 +374,7 @@ pub fn closed(out: &[Out]) -> Close {
     }
 }
 
-/// The reason of the DISCONNECT and the cause of the close.
+/// Returns the reason code of the DISCONNECT and the cause of the close.
 pub fn disconnected(out: &[Out]) -> (Option<Reason>, CloseCause) {
     (disconnect(out).map(|disconnect| disconnect.reason), closed(out).cause)
 }
@@ -396,7 +396,7 @@ pub fn deliveries(out: &[Out]) -> Vec<&Delivery<Arc<Message>>> {
     found
 }
 
-/// What is written of a message without status.
+/// Returns the delivery of an offered message without status, and panics if there is none.
 pub fn shown(shown: OfferResult<'_, Arc<Message>>) -> Delivery<&Arc<Message>> {
     let OfferResult::Deliver(delivery) = shown else { panic!("it is not written: {shown:?}") };
     delivery
@@ -416,7 +416,7 @@ pub fn receipts(out: &[Out]) -> Vec<(u64, Outcome, Option<TerminalNo>)> {
     found
 }
 
-/// Packet id, step, and the request that waits for it.
+/// Returns the packet id, step and request number of each `Step` action.
 pub fn steps(out: &[Out]) -> Vec<(u16, Step, Option<RequestNo>)> {
     let mut found = Vec::new();
     for action in out {
@@ -427,7 +427,7 @@ pub fn steps(out: &[Out]) -> Vec<(u16, Step, Option<RequestNo>)> {
     found
 }
 
-/// The request of the only step that waits.
+/// Returns the request number of the only `Step` action.
 pub fn step(out: &[Out]) -> RequestNo {
     match &steps(out)[..] {
         [(_, _, Some(request))] => *request,
@@ -435,7 +435,7 @@ pub fn step(out: &[Out]) -> RequestNo {
     }
 }
 
-/// The request of the only wait for receipts.
+/// Returns the request number of the only `AwaitReceipts` action.
 pub fn awaited(out: &[Out]) -> RequestNo {
     match out.iter().filter(|action| matches!(action, Action::AwaitReceipts(_))).collect::<Vec<_>>()[..] {
         [Action::AwaitReceipts(request)] => *request,
@@ -443,7 +443,7 @@ pub fn awaited(out: &[Out]) -> RequestNo {
     }
 }
 
-/// The packets that were sent, deliveries left out.
+/// Returns the packets that were sent, except deliveries.
 pub fn sent(out: &[Out]) -> Vec<&Packet> {
     let mut found = Vec::new();
     for action in out {
