@@ -69,7 +69,7 @@ pub struct AcmeAttempts {
 /// Everything that the cluster stores for ACME.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeState {
-    /// What the settings ask for.
+    /// The target that the settings define.
     pub target: AcmeTarget,
     /// The account that was last used.
     pub account: Option<AcmeAccount>,
@@ -90,7 +90,7 @@ pub enum AcmeChange {
     Account(Option<AcmeAccount>),
     /// An order is about to be validated.
     Validate {
-        /// What the edges must serve.
+        /// The challenges that the edges must serve.
         challenges: Vec<HttpChallenge>,
         /// The earliest next attempt, even if this leader never records an outcome.
         not_before_ms: u64,
@@ -111,7 +111,7 @@ pub enum AcmeChange {
     },
 }
 
-/// What an edge serves for ACME.
+/// The certificate and challenges that an edge serves for ACME.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicTls {
     /// The certificate for terminals that ask for one of its names.
@@ -124,7 +124,7 @@ pub struct PublicTls {
     pub challenges: Vec<HttpChallenge>,
 }
 
-/// What an edge has done with the last [`PublicTls`].
+/// An edge's report on how it has applied the last [`PublicTls`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicTlsReport {
     /// The tokens of the challenges that the edge serves.

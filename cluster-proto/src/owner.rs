@@ -52,15 +52,15 @@ pub enum Claimant {
     },
 }
 
-/// Whom a password, token or certificate belongs to. That it proves a terminal's id does not tell: a person's token may
-/// name the device that they use.
+/// The holder of a password, token or certificate. Proof of a terminal's id does not identify the holder: a person's
+/// token may name the device that they use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
-    /// The device, whoever uses it.
+    /// The device, regardless of its user.
     Device,
     /// The person with this verified name.
     Person(String),
-    /// It may belong to anybody.
+    /// The holder is unknown.
     Unknown,
 }
 
@@ -109,7 +109,7 @@ pub struct Login {
     pub registration: Registration,
     /// The identity that the login has proven.
     pub claimant: Claimant,
-    /// Whom the login belongs to.
+    /// The holder of the login.
     pub subject: Subject,
     /// Whether the client showed a JWT, which was issued for one sign-in rather than for the life of a device.
     pub is_token: bool,
@@ -120,7 +120,7 @@ impl Login {
     pub fn suits_user(&self, alias: Option<&str>) -> bool {
         self.is_of_user(alias)
             || match self.terminal.alias {
-                // It signs the current user out.
+                // Relabelling signs the current user out.
                 Some(_) => self.registration == Registration::Relabel,
                 None => self.subject == Subject::Device,
             }

@@ -32,7 +32,7 @@ pub struct AudienceText {
 pub struct Provenance<'a> {
     /// The name of the caller's token.
     pub sender: Cow<'a, str>,
-    /// What the caller asked for.
+    /// The caller's request.
     pub request: WrittenRequest<'a>,
 }
 

@@ -4,7 +4,7 @@ use crate::profile::QuietHours;
 
 /// The length of a minute.
 pub const MINUTE_MS: u64 = 60_000;
-/// How many minutes a terminal has at least, after its quiet hours, to receive and acknowledge what was held.
+/// The minimum time after its quiet hours that a terminal gets to receive and acknowledge the held pushes.
 pub const CATCH_UP_MINUTES: u16 = 5;
 const DAY_MINUTES: u16 = 24 * 60;
 

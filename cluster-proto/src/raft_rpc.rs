@@ -49,7 +49,7 @@ pub enum RaftCall {
     Settings,
 }
 
-/// What may make a voter a worse leader than the others.
+/// The conditions that may make a voter a worse leader than the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fitness {
     /// The free space on its disk.
@@ -182,7 +182,7 @@ pub struct ReportRequest {
     pub marks: Vec<HighWaterMark>,
 }
 
-/// What a member is known to have stored. The other members keep it, to detect that the member's disk has lost data.
+/// The progress that a member is known to have stored. The others keep it, to detect that its disk has lost data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Had")]
 pub struct HighWaterMark {

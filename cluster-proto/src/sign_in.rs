@@ -119,7 +119,7 @@ impl HandedPushes {
     }
 }
 
-/// What is kept of a terminal's sign-ins.
+/// The stored state of a terminal's sign-ins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignInRow {
     /// The sorted keys of the tags that leave with the current user.

@@ -125,7 +125,7 @@ impl ResolvedAudience {
 pub struct Variant {
     /// Distinct within the push.
     pub name: String,
-    /// Its part of the users. The parts of a push add up to 100.
+    /// The variant's percentage of the users. The percentages of a push add up to 100.
     pub percent: u8,
     /// Whether its users get nothing.
     pub is_holdout: bool,

@@ -16,11 +16,11 @@ pub const INBOX_REQUESTS_MAX: usize = 256;
 /// One HTTP request to the inbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxRequest {
-    /// Who calls.
+    /// The caller's proof of identity.
     pub caller: InboxCaller,
     /// The `Origin` header, which the terminal's app must list.
     pub origin: Option<String>,
-    /// What the caller wants.
+    /// The requested operation.
     pub call: InboxCall,
 }
 
@@ -78,7 +78,7 @@ pub enum InboxReply {
         /// How many of its ids name a push to this terminal.
         known: u64,
     },
-    /// What a terminal needs to register an address.
+    /// The data that a terminal needs to register an address.
     Address {
         /// The service of the terminal's address, if it has one.
         service: Option<Service>,

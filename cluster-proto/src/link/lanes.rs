@@ -155,7 +155,7 @@ pub struct Publish {
     pub seq: u64,
     /// The publishing terminal, for logs and for the No Local option of clients without a number.
     pub terminal: TerminalId,
-    /// What to commit.
+    /// The content to commit.
     pub body: PublishBody,
 }
 
@@ -269,8 +269,8 @@ pub struct BundledPublish {
     pub ttl_ms: Option<u64>,
 }
 
-/// What a bundled message needs if it is retained, or has QoS 2 in a persistent session. Every such message has options,
-/// even if all fields are `None`, because they add to the weight of its command. Needs [`crate::Level::V0_4`].
+/// The options of a bundled message that is retained, or has QoS 2 in a persistent session. Every such message has
+/// them, even if all fields are `None`, because they add to the weight of its command. Needs [`crate::Level::V0_4`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishOptions {
     /// As in [`PublishBody::Push`].

@@ -108,8 +108,8 @@ pub struct RetainedRest {
 
 impl RetainedRest {
     /// Lists the `topics` that are exceptions to the position of a subscription, and must follow that position's entry.
-    /// Those that it has passed are still to be sent. Those ahead of it are not, because their QoS 2 exchange has begun.
-    /// Without a position, all count as passed. Level 9.
+    /// Topics that the position has passed are still to be sent. Topics ahead of it are not, because their QoS 2
+    /// exchange has begun. Without a position, all count as passed. Level 9.
     ///
     /// No filter or topic contains U+0000. Here it ends `filter` and separates the topics in `after`, so the layout is
     /// that of level 8, and an older edge ignores the entry like one of a removed subscription.
@@ -167,7 +167,7 @@ pub struct WillRenewal {
     pub no: TerminalNo,
     /// The connection, as in [`Bind::bind_no`].
     pub bind_no: u64,
-    /// What the new credential allows.
+    /// The right to publish the will under the new credential.
     pub right: WillRight,
 }
 

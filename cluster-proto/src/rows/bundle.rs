@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{InlineText, SmallTarget, Withdrawn};
 use crate::{AppId, PushId, PushKind};
 
-/// Who sent a push. Each has its own retention period. Below [`crate::Level::V0_3`], every push counts as a back-end's.
+/// The kind of sender, which determines the retention period. Below [`crate::Level::V0_3`], it is always `BackEnd`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sender {
     /// A caller of the API.
@@ -20,7 +20,7 @@ pub enum Sender {
 pub struct BundleRow {
     /// The app that owns the pushes.
     pub app: AppId,
-    /// Who sent them.
+    /// The kind of sender of the pushes.
     pub sender: Sender,
     /// The id of the push that began the bundle.
     pub first: PushId,
@@ -34,8 +34,8 @@ pub struct BundleRow {
     pub targets: Vec<SmallTarget>,
 }
 
-/// What the pushes of a bundle would otherwise keep in rows of their own. Bit `n` of a mask stands for the push whose
-/// [`Slot::offset`] is `n`. Needs [`crate::Level::V0_4`].
+/// The attributes that a bundle's pushes would otherwise keep in rows of their own. Bit `n` of a mask stands for the
+/// push whose [`Slot::offset`] is `n`. Needs [`crate::Level::V0_4`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BundleAttributes {
     /// The pushes that name all their terminals by alias.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AppId, Incarnation, NodeId, PushId, SessionId, TerminalNo, TerminalSet, sign_in::HandedPushes};
 
-/// What all queues of deferred work share. The row exists while there is any work.
+/// The state that all queues of deferred work share. The row exists while there is any work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeferredRow {
     /// The number of items in all queues.
@@ -63,7 +63,7 @@ pub struct QueueRow {
 pub struct WorkRow {
     /// The [`super::Head::commands`] of the command that left the work.
     pub command: u64,
-    /// What is left to do.
+    /// The remaining work.
     pub work: Work,
 }
 
@@ -117,7 +117,7 @@ pub enum Work {
 pub struct DeadEdge {
     /// The edge.
     pub edge: NodeId,
-    /// Its last dead incarnation.
+    /// The edge's last dead incarnation.
     pub upto: Incarnation,
     /// When the edge was declared dead, in log time. Session expiry and will delays count from then.
     pub at_ms: u64,
@@ -128,7 +128,7 @@ pub struct DeadEdge {
 pub struct CutOff {
     /// The terminals or shares, all of one app.
     pub terminals: TerminalSet,
-    /// Those of them whose connection, or a member's, was still open.
+    /// The subset of `terminals` whose connection, or a member's, was still open.
     pub open: TerminalSet,
     /// The pushes in flight. Every released push counts as sent for an open connection that this does not describe.
     pub handed: Option<Box<HandedPushes>>,
@@ -155,11 +155,11 @@ pub enum Cause {
 /// Counts the unsettled [cut-offs](CutOff) of one terminal. The row exists while there is one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutOffCount {
-    /// Those of any cause.
+    /// The number of cut-offs of any cause.
     pub all: u32,
-    /// The ordinals of those in [`QueueId::SignOuts`], in ascending order.
+    /// The ordinals of the cut-offs in [`QueueId::SignOuts`], in ascending order.
     pub sign_outs: Vec<u64>,
-    /// The same for those in [`QueueId::Endings`] that have the terminal in [`CutOff::open`]. Each names its app, because
-    /// a temporary number can pass to another.
+    /// The ordinals of the cut-offs in [`QueueId::Endings`] that have the terminal in [`CutOff::open`]. Each comes with
+    /// its app, because a temporary number can pass to another app.
     pub open_endings: Vec<(AppId, u64)>,
 }

@@ -57,7 +57,7 @@ pub struct OutboundRow {
     pub target: TerminalNo,
     /// How far the exchange has progressed.
     pub stage: OutboundStage,
-    /// Ascends in the order in which deliveries reached their stage.
+    /// A sequence number for the order in which deliveries reached their stage.
     pub order: u64,
 }
 

@@ -70,7 +70,7 @@ impl SharedSettings {
     }
 }
 
-/// What a node's own file and variables set, among the settings that concern other nodes. It contains no secret.
+/// The settings in a node's own file and environment that concern other nodes. They contain no secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeSettings {
     /// Whether the report covers the settings of control nodes.
@@ -86,7 +86,7 @@ pub struct NodeSettings {
 pub struct SettingsReport {
     /// The term in which the called node leads. Otherwise that node refuses the report.
     pub term: u64,
-    /// What the caller's own configuration sets.
+    /// The settings in the caller's own configuration.
     pub settings: NodeSettings,
 }
 

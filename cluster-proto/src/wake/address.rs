@@ -44,7 +44,7 @@ impl Service {
 pub struct ServiceRow {
     /// The kind of service.
     pub service: Service,
-    /// What may be shown, as names and values: the subject and public key, the project, or the team and topic.
+    /// The details that are safe to show, by name: the subject and public key, the project, or the team and topic.
     pub details: Vec<(String, String)>,
     /// The keys, in the format of the crate `wake`. Apply does not read them.
     pub credentials: Secret,
@@ -127,7 +127,7 @@ pub enum Target {
     Muted(Box<Self>),
 }
 
-/// What shows the notifications of an app that has no Carillon library.
+/// The component that shows the notifications of an app that has no Carillon library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NativeApp {
     /// The operating system, Firebase's SDK, or the site's own service worker.
@@ -275,7 +275,7 @@ pub struct AddressRow {
     pub version: u64,
     /// When the address was registered, in milliseconds since the Unix epoch.
     pub set_at_ms: u64,
-    /// What the registration rests on.
+    /// The authority under which the address was registered.
     pub authority: WakeAuthority,
     /// The version of the account for which the service rejected this address. Setting either again ends the suspension.
     pub suspended_for: Option<u64>,
@@ -301,16 +301,16 @@ pub struct WakeAuthority {
     pub signed_by: Option<String>,
 }
 
-/// What authorises a terminal's inbox. It outlives a dead address, so that the terminal can register another.
+/// The secret that authorises a terminal's inbox. It outlives a dead address, so the terminal can register another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboxRow {
     /// The SHA-256 of the secret.
     pub secret_hash: [u8; 32],
-    /// What the secret rests on.
+    /// The authority under which the secret was issued.
     pub authority: WakeAuthority,
 }
 
-/// What a caller of the inbox has presented.
+/// The secret that a caller of the inbox has presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboxAccess {
     /// The terminal that the secret names.
@@ -319,7 +319,7 @@ pub struct InboxAccess {
     pub secret_hash: [u8; 32],
 }
 
-/// Who changes an address. Apply checks this again, because a revocation may precede the command in the log.
+/// The party that changes an address. Apply checks it again, because a revocation may precede the command in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Registrant {
     /// A back-end, which the API has authorised.

@@ -20,7 +20,7 @@ pub enum WakeChange {
         app: AppId,
         /// The terminal.
         no: TerminalNo,
-        /// Who asks.
+        /// The party that requests the change.
         by: Registrant,
         /// The id of the key that signed the registrant's credential or token, if it has one.
         signed_by: Option<String>,

@@ -9,12 +9,12 @@ use super::Unwakeable;
 /// The longest that the failure of one wake delays other wakes, unless the service has asked for more.
 const SHARED_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What a service said, or why it said nothing.
+/// A service's response, or the reason why there was none.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Response {
-    /// What to do next.
+    /// The next step for the wake.
     pub verdict: Verdict,
-    /// Plain words that are safe to show and to log.
+    /// A description that is safe to show and to log.
     pub text: String,
     /// The service certainly has not got the wake, and the cause may be this node's network or configuration.
     pub is_local: bool,
@@ -28,7 +28,7 @@ impl Response {
     }
 }
 
-/// What follows from an attempt. Each duration is the least time to wait.
+/// The next step after an attempt. Each duration is the minimum time to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// The service accepted the wake.
