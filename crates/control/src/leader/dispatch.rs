@@ -74,7 +74,7 @@ enum Following {
     /// The answer to a message of this publisher.
     Answer(LinkId, Slot, Published),
     /// A push that only best-effort subscribers get.
-    Shown(Box<AcceptedPush>),
+    BestEffort(Box<AcceptedPush>),
 }
 
 impl Dispatch {
@@ -199,7 +199,7 @@ impl Dispatcher<'_> {
         self.rescan_until(before(push.head.id()));
         let is_behind = self.state.waits || push.head.id() <= self.state.last;
         if is_behind && push.is_best_effort_only() {
-            return self.state.follow(before(push.head.id()), Following::Shown(Box::new(push.clone())));
+            return self.state.follow(before(push.head.id()), Following::BestEffort(Box::new(push.clone())));
         }
         if push.head.id() <= self.state.last {
             return; // A rescan has already dispatched the push.
@@ -241,7 +241,7 @@ impl Dispatcher<'_> {
                     let order = self.state.precedence.order_of_next(publisher, after);
                     self.cx.out.deliver(link, Deliver::Relayed(order, answer));
                 }
-                Following::Shown(push) => {
+                Following::BestEffort(push) => {
                     for (node, targets) in self.targets_by_edge(&push) {
                         send(
                             self.cx,

@@ -51,15 +51,15 @@ pub(super) struct Publishes {
 #[derive(Debug)]
 struct PendingPublish {
     conn: ConnId,
-    what: What,
+    kind: PendingKind,
     size: usize,
 }
 
 /// The kind of a pending item, which determines how its response is handled.
 #[derive(Debug)]
-enum What {
+enum PendingKind {
     /// A PUBLISH or PUBREL whose session waits for the response.
-    Asked(RequestNo),
+    Single(RequestNo),
     /// A bundle of messages or of PUBRELs, for which sessions on the shard of `conn` wait.
     Bundle(Askers),
     /// A QoS 0 message for the log.
@@ -182,7 +182,9 @@ impl Publishes {
 
     /// Responds to the messages of a bundle that are not `deferred`. The bundle stays in its lane.
     pub(super) fn answer_some(&mut self, cx: &mut Context, seq: u64, result: PublishResult, deferred: u64) {
-        if let Some(PendingPublish { conn, what: What::Bundle(askers), .. }) = self.pending.get_mut(seq) {
+        if let Some(PendingPublish { conn, kind: PendingKind::Bundle(askers), .. }) =
+            self.pending.get_mut(seq)
+        {
             respond(cx, &mut self.chains, *conn, askers.answer(result, deferred));
         }
     }
@@ -191,7 +193,7 @@ impl Publishes {
     pub(super) fn delay(&mut self, cx: &mut Context, seq: u64, messages: u64, ms: u16) {
         let until_ms = cx.now_ms + u64::from(ms);
         match self.pending.get_mut(seq) {
-            Some(PendingPublish { what: What::Bundle(askers), .. }) => {
+            Some(PendingPublish { kind: PendingKind::Bundle(askers), .. }) => {
                 let named = askers.all.iter().enumerate().filter(|(index, _)| messages >> index & 1 == 1);
                 named.for_each(|(_, (conn, _))| cx.delays.begin(*conn, until_ms));
             }
@@ -203,7 +205,7 @@ impl Publishes {
 
     /// Records the position that the leader gave to a QoS 0 message. The response follows.
     pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
-        if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.pending.get_mut(seq) {
+        if let Some(PendingPublish { kind: PendingKind::Relay(_, message), .. }) = self.pending.get_mut(seq) {
             message.order = order;
         }
     }
@@ -234,7 +236,11 @@ impl Publisher<'_> {
             true => chains::behind(body, state.chains.add(&mut state.pending, conn, seq, 0)),
             false => body,
         };
-        if !self.push_built(PendingPublish { conn, what: What::Asked(request), size }, terminal, build) {
+        if !self.push_built(
+            PendingPublish { conn, kind: PendingKind::Single(request), size },
+            terminal,
+            build,
+        ) {
             if is_chained {
                 self.state.chains.refuse(conn);
             }
@@ -254,9 +260,9 @@ impl Publisher<'_> {
             && let Some(&(conn, _)) = askers.first()
         {
             self.state.bundled += askers.len() - 1;
-            let what = What::Bundle(Askers { all: askers, answered: 0 });
+            let kind = PendingKind::Bundle(Askers { all: askers, answered: 0 });
             self.push_anyway(
-                PendingPublish { conn, what, size: 0 },
+                PendingPublish { conn, kind, size: 0 },
                 terminal,
                 PublishBody::PubRels(exchanges),
             );
@@ -290,16 +296,22 @@ impl Publisher<'_> {
         });
         *bundled += askers.all.len() - 1;
         *bytes += size;
-        pending.push(seq, PendingPublish { conn, what: What::Bundle(askers), size });
+        pending.push(seq, PendingPublish { conn, kind: PendingKind::Bundle(askers), size });
     }
 
-    pub(super) fn relay(&mut self, conn: ConnId, request: RequestNo, terminal: TerminalId, shown: Untracked) {
-        let message = shown.message.message().clone();
+    pub(super) fn relay(
+        &mut self,
+        conn: ConnId,
+        request: RequestNo,
+        terminal: TerminalId,
+        untracked: Untracked,
+    ) {
+        let message = untracked.message.message().clone();
         let size = message.size();
-        let ttl_ms = shown.expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
+        let ttl_ms = untracked.expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
         let is_retained = message.retain;
-        let body = PublishBody::Relay { message, ttl_ms, after: shown.order.after };
-        let pending = PendingPublish { conn, what: What::Relay(request, Box::new(shown)), size };
+        let body = PublishBody::Relay { message, ttl_ms, after: untracked.order.after };
+        let pending = PendingPublish { conn, kind: PendingKind::Relay(request, Box::new(untracked)), size };
         if !self.push_publish(pending, terminal, body) {
             self.count_unlogged(is_retained);
             self.cx.respond(conn, ToShard::Published(conn, request, Err(RefuseReason::Quota)));
@@ -324,7 +336,7 @@ impl Publisher<'_> {
         // A message that has already expired still replaces the previous retained message.
         let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
         let body = PublishBody::Retain { message, ttl_ms };
-        if self.push_publish(PendingPublish { conn, what: What::Retain, size }, terminal, body) {
+        if self.push_publish(PendingPublish { conn, kind: PendingKind::Retain, size }, terminal, body) {
             self.state.retains.begin(conn);
         } else {
             counter!(names::RETAIN_REFUSED).increment(1);
@@ -339,7 +351,7 @@ impl Publisher<'_> {
         receipts: AppReceipts,
     ) {
         let size = receipts.size();
-        let pending = PendingPublish { conn, what: What::AppReceipts(request), size };
+        let pending = PendingPublish { conn, kind: PendingKind::AppReceipts(request), size };
         if self.push_publish(pending, terminal, PublishBody::AppReceipts(receipts)) {
             return;
         }
@@ -352,12 +364,12 @@ impl Publisher<'_> {
     pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
         // Hold the requests for pages until this commits, so that the log never has an outdated position.
         self.state.retains.begin(conn);
-        let pending = PendingPublish { conn, what: What::RetainedLeft, size: left.size() };
+        let pending = PendingPublish { conn, kind: PendingKind::RetainedLeft, size: left.size() };
         self.push_anyway(pending, terminal, PublishBody::RetainedLeft(left));
     }
 
     pub(super) fn renew_will(&mut self, conn: ConnId, terminal: TerminalId, renewal: Box<WillRenewal>) {
-        let pending = PendingPublish { conn, what: What::RenewWill, size: renewal.size() };
+        let pending = PendingPublish { conn, kind: PendingKind::RenewWill, size: renewal.size() };
         self.push_anyway(pending, terminal, PublishBody::RenewWill(renewal));
     }
 
@@ -371,7 +383,7 @@ impl Publisher<'_> {
     /// Logs a QoS 0 message as an event, unless the lane is half full. The rest is reserved for awaited messages.
     pub(super) fn event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
         let has_room = self.state.messages() < PUBLISHES_MAX / 2 && self.state.bytes < PUBLISHES_LEN_MAX / 2;
-        let pending = PendingPublish { conn, what: What::Event, size: message.message().size() };
+        let pending = PendingPublish { conn, kind: PendingKind::Event, size: message.message().size() };
         let body = || PublishBody::Event(Witnessed::Published(message.message().clone()));
         if !(has_room && self.push_publish(pending, terminal, body())) {
             counter!(names::EVENTS_DROPPED).increment(1);
@@ -413,7 +425,7 @@ impl Publisher<'_> {
         terminal: TerminalId,
         exchange: Inbound,
     ) {
-        let pending = PendingPublish { conn, what: What::Asked(request), size: 0 };
+        let pending = PendingPublish { conn, kind: PendingKind::Single(request), size: 0 };
         self.push_anyway(pending, terminal, PublishBody::PubRel(exchange));
     }
 
@@ -424,23 +436,23 @@ impl Publisher<'_> {
         seq: u64,
         result: Option<Result<PublishOutcome, RefuseReason>>,
     ) -> Option<Vec<ToHub>> {
-        let PendingPublish { conn, what, size } = self.state.pending.answer(seq)?;
+        let PendingPublish { conn, kind, size } = self.state.pending.answer(seq)?;
         self.state.bytes -= size;
         // The item was committed before the leader changed, so it is unknown whether it had subscribers.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
-        if matches!(what, What::Asked(_)) {
+        if matches!(kind, PendingKind::Single(_)) {
             self.state.chains.answered(conn, result);
         }
-        match what {
-            What::Asked(request) if self.cx.delays.hold((conn, request), result) => {}
-            What::Asked(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
-            What::Bundle(mut askers) => {
+        match kind {
+            PendingKind::Single(request) if self.cx.delays.hold((conn, request), result) => {}
+            PendingKind::Single(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
+            PendingKind::Bundle(mut askers) => {
                 self.state.bundled -= askers.all.len() - 1;
                 respond(self.cx, &mut self.state.chains, conn, askers.answer(result, 0));
             }
-            What::RetainedLeft => return Some(self.state.retains.end(conn)),
-            What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
-            What::Relay(request, message) => match result {
+            PendingKind::RetainedLeft => return Some(self.state.retains.end(conn)),
+            PendingKind::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
+            PendingKind::Relay(request, message) => match result {
                 Ok(_) => self.transients.relayed(self.cx, conn, request, message.order),
                 Err(RefuseReason::Stale) => {
                     self.cx.count_dropped("taken-over");
@@ -456,7 +468,7 @@ impl Publisher<'_> {
                 }
                 Err(_) => self.transients.relay_unlogged(self.cx, self.link, conn, request, *message),
             },
-            What::AppReceipts(request) => {
+            PendingKind::AppReceipts(request) => {
                 let counted = result == Ok(PublishOutcome::Accepted);
                 counter!(names::APP_RECEIPTS, "result" => if counted { "counted" } else { "ignored" })
                     .increment(1);
@@ -464,9 +476,9 @@ impl Publisher<'_> {
                     self.cx.respond(conn, ToShard::Published(conn, request, result));
                 }
             }
-            What::Event if result.is_err() => counter!(names::EVENTS_DROPPED).increment(1),
-            What::Event => {}
-            What::Retain => {
+            PendingKind::Event if result.is_err() => counter!(names::EVENTS_DROPPED).increment(1),
+            PendingKind::Event => {}
+            PendingKind::Retain => {
                 if result.is_err() {
                     counter!(names::RETAIN_REFUSED).increment(1);
                 }

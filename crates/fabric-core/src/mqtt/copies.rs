@@ -48,8 +48,8 @@ pub(super) fn wanted<M: MessageHandle>(
         Origin::Push | Origin::Resumed if message.kind == PushKind::Topic && waiting.share().is_none() => {
             false
         }
-        Origin::Shown { own, matching: matching @ (Matching::Any | Matching::BestEffort), .. }
-            if subscriptions.view_of_shown(message, no, own, matching).is_some() =>
+        Origin::Untracked { own, matching: matching @ (Matching::Any | Matching::BestEffort), .. }
+            if subscriptions.view_of_untracked(message, no, own, matching).is_some() =>
         {
             own
         }

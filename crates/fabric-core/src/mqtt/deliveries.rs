@@ -93,7 +93,7 @@ pub(super) enum Origin {
     /// the identifier of its subscription, or 0.
     Trailing(u32),
     /// A message without status that must not overtake the entries before it.
-    Shown {
+    Untracked {
         /// Whether the terminal published the message itself.
         own: bool,
         matching: Matching,
@@ -111,7 +111,7 @@ impl<M> Waiting<M> {
     /// Returns whether this is a message without status that waits for the response to a SUBSCRIBE. The counter of its
     /// id is then that of its position; for other messages without status it is 0.
     pub(super) fn is_early(&self) -> bool {
-        matches!(self.origin, Origin::Shown { .. }) && self.queued.head.id().counter() != 0
+        matches!(self.origin, Origin::Untracked { .. }) && self.queued.head.id().counter() != 0
     }
 
     /// Marks the message as not waiting for any SUBSCRIBE.
@@ -173,12 +173,12 @@ pub(super) struct Deliveries<M> {
     retained: u16,
     /// The messages without status that follow a push which is yet to be pulled, sorted by that push.
     following: Option<Box<Following<M>>>,
-    /// The bytes of [`Origin::Shown`] messages in `queue` and `following`.
-    shown_len: u32,
-    /// A lower bound on the pushes that the `Shown` messages follow.
-    shown_after: PushId,
-    /// Whether a `Shown` message has no position. Its publisher's next message would skip [`Self::holds_back`].
-    has_unordered_shown: bool,
+    /// The bytes of [`Origin::Untracked`] messages in `queue` and `following`.
+    untracked_len: u32,
+    /// A lower bound on the pushes that the untracked messages follow.
+    untracked_after: PushId,
+    /// Whether an untracked message has no position. Its publisher's next message would skip [`Self::holds_back`].
+    has_unordered_untracked: bool,
     /// Whether a queued QoS 2 delivery may still need a packet id.
     pub(super) unbegun: bool,
 }
@@ -193,17 +193,17 @@ const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 /// Replaces `PULL_BELOW` while urgent pushes may be missing, so that they do not wait for ordinary ones.
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
 /// The most bytes of messages without status that wait behind pushes; one message may exceed this.
-const SHOWN_LEN_MAX: u32 = 1024 * 1024;
+const UNTRACKED_LEN_MAX: u32 = 1024 * 1024;
 /// Additional bytes for such messages with the RETAIN flag, because each may be the last value of its topic.
 const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
 /// The unit in which a message's size fits 16 bits, which keeps queue entries small.
 const BLOCK_LEN: usize = 32;
-const _: () = assert!(SHOWN_LEN_MAX as usize / BLOCK_LEN <= u16::MAX as usize);
+const _: () = assert!(UNTRACKED_LEN_MAX as usize / BLOCK_LEN <= u16::MAX as usize);
 
 /// Returns the blocks that a message without status of this size counts. The cap lets a large message fill the room for
 /// ordinary messages, but not the additional room for retained ones.
 pub(super) fn blocks_of(size: usize) -> u16 {
-    size.min(SHOWN_LEN_MAX as usize).div_ceil(BLOCK_LEN) as u16
+    size.min(UNTRACKED_LEN_MAX as usize).div_ceil(BLOCK_LEN) as u16
 }
 
 impl<M> Deliveries<M> {
@@ -220,9 +220,9 @@ impl<M> Deliveries<M> {
             shared: 0,
             retained: 0,
             following: None,
-            shown_len: 0,
-            shown_after: PushId(0),
-            has_unordered_shown: false,
+            untracked_len: 0,
+            untracked_after: PushId(0),
+            has_unordered_untracked: false,
             unbegun: false,
         }
     }
@@ -414,10 +414,10 @@ impl<M> Deliveries<M> {
     pub(super) fn holds_back(&self, after: PushId, can_be_owed: bool) -> bool {
         let is_ahead = |waiting: &Waiting<M>| {
             let id = waiting.queued.head.id();
-            !matches!(waiting.origin, Origin::Shown { .. }) && (id.is_retained() || id <= after)
+            !matches!(waiting.origin, Origin::Untracked { .. }) && (id.is_retained() || id <= after)
         };
         self.retained > 0
-            || (self.shown_len > 0 && self.shown_after <= after)
+            || (self.untracked_len > 0 && self.untracked_after <= after)
             || (can_be_owed && self.may_lack(after))
             || self.queue.iter().any(is_ahead)
     }
@@ -427,18 +427,19 @@ impl<M> Deliveries<M> {
         !matches!(self.feed, Feed::Live | Feed::Paused) && self.after.ordinary < push
     }
 
-    pub(super) fn has_unordered_shown(&self) -> bool {
-        self.has_unordered_shown
+    pub(super) fn has_unordered_untracked(&self) -> bool {
+        self.has_unordered_untracked
     }
 
-    pub(super) fn has_room_for_shown(&self, is_retained: bool) -> bool {
-        self.shown_len < SHOWN_LEN_MAX + if is_retained { RETAINED_BEYOND_MAX } else { 0 }
+    pub(super) fn has_room_for_untracked(&self, is_retained: bool) -> bool {
+        self.untracked_len < UNTRACKED_LEN_MAX + if is_retained { RETAINED_BEYOND_MAX } else { 0 }
     }
 
     /// Queues a message without status behind the pushes that it follows, and behind all such messages.
-    pub(super) fn put_shown(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
-        self.shown_after = if self.shown_len > 0 { self.shown_after.min(order.after) } else { order.after };
-        self.has_unordered_shown |= !order.is_set();
+    pub(super) fn put_untracked(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
+        self.untracked_after =
+            if self.untracked_len > 0 { self.untracked_after.min(order.after) } else { order.after };
+        self.has_unordered_untracked |= !order.is_set();
         match self.following.as_ref().and_then(|all| all.back()) {
             Some(&(last, _)) => {
                 self.note(&waiting);
@@ -448,15 +449,15 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Like [`Self::put_shown`], but before the queued pushes that the message does not follow, as if it had been written
+    /// Like [`Self::put_untracked`], but before the queued pushes that the message does not follow, as if it had been written
     /// at once.
-    pub(super) fn put_shown_ahead(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
+    pub(super) fn put_untracked_ahead(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
         // Messages without status have the ids of retained ones.
         let is_ahead =
             |it: &Waiting<M>| it.queued.head.id().is_retained() || it.queued.head.id() <= order.after;
         let at = self.queue.iter().rposition(is_ahead).map_or(0, |last| last + 1);
         let len = self.queue.len();
-        self.put_shown(order, can_be_owed, waiting);
+        self.put_untracked(order, can_be_owed, waiting);
         if at < len
             && let Some(waiting) = self.queue.remove(len)
         {
@@ -484,7 +485,7 @@ impl<M> Deliveries<M> {
         let following = self.following.take().into_iter().flat_map(|all| *all);
         let queued = self.queue.take().into_iter().map(|waiting| (None, waiting));
         // No message without status overtakes an earlier one.
-        let mut last_shown = None;
+        let mut last_untracked = None;
         for (place, mut waiting) in queued.chain(following.map(|(after, waiting)| (Some(after), waiting))) {
             let place = match waiting.is_early().then(|| keep(&mut waiting)) {
                 None => place,
@@ -494,11 +495,11 @@ impl<M> Deliveries<M> {
                     continue;
                 }
             };
-            let is_shown = matches!(waiting.origin, Origin::Shown { .. });
-            if is_shown {
-                last_shown = last_shown.max(place);
+            let is_untracked = matches!(waiting.origin, Origin::Untracked { .. });
+            if is_untracked {
+                last_untracked = last_untracked.max(place);
             }
-            match if is_shown { last_shown } else { place } {
+            match if is_untracked { last_untracked } else { place } {
                 Some(after) => self.follow(after, waiting),
                 None => self.queue.to_mut().push_back(waiting),
             }
@@ -522,13 +523,13 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Returns the number of waiting `Origin::Shown` messages.
-    pub(super) fn shown(&self) -> usize {
+    /// Returns the number of waiting `Origin::Untracked` messages.
+    pub(super) fn untracked_count(&self) -> usize {
         let following = self.following.iter().flat_map(|all| all.iter().map(|(_, waiting)| waiting));
         self.queue
             .iter()
             .chain(following)
-            .filter(|waiting| matches!(waiting.origin, Origin::Shown { .. }))
+            .filter(|waiting| matches!(waiting.origin, Origin::Untracked { .. }))
             .count()
     }
 
@@ -554,7 +555,7 @@ impl<M> Deliveries<M> {
     /// Returns a message to the front of the queue, because some of its copies are not written yet.
     pub(super) fn put_back(&mut self, waiting: Waiting<M>) {
         self.count(&waiting, 1);
-        self.has_unordered_shown |= matches!(waiting.origin, Origin::Shown { .. });
+        self.has_unordered_untracked |= matches!(waiting.origin, Origin::Untracked { .. });
         self.queue.to_mut().push_front(waiting);
     }
 
@@ -568,10 +569,10 @@ impl<M> Deliveries<M> {
             Origin::Push if waiting.queued.shared.is_some() => &mut self.shared,
             Origin::Push => &mut self.pushes,
             Origin::Retained(_) => &mut self.retained,
-            Origin::Shown { blocks, .. } => {
+            Origin::Untracked { blocks, .. } => {
                 let len = i32::from(blocks) * BLOCK_LEN as i32;
-                self.shown_len = self.shown_len.saturating_add_signed(len * i32::from(by));
-                self.has_unordered_shown &= self.shown_len > 0;
+                self.untracked_len = self.untracked_len.saturating_add_signed(len * i32::from(by));
+                self.has_unordered_untracked &= self.untracked_len > 0;
                 return;
             }
             Origin::Resumed | Origin::Trailing(_) => return,

@@ -263,7 +263,7 @@ impl Subscriptions {
 
     /// Returns the view of a message without status, or `None` if no subscription selected by `matching` wants it.
     #[inline]
-    pub(super) fn view_of_shown(
+    pub(super) fn view_of_untracked(
         &self,
         message: &Message,
         no: Option<TerminalNo>,

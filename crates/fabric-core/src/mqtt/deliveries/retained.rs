@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{Message, PushId, PushKind};
 
-use super::{Deliveries, Feed, Origin, PULL_BELOW, SHOWN_LEN_MAX, Waiting};
+use super::{Deliveries, Feed, Origin, PULL_BELOW, UNTRACKED_LEN_MAX, Waiting};
 use crate::mqtt::{action::MessageHandle, held::Matching};
 
 /// The most bytes of [`Origin::Trailing`] messages in the queue; one message may exceed this.
@@ -36,7 +36,7 @@ impl<M: MessageHandle> Waiting<M> {
     fn is_live(&self, message: &Message) -> bool {
         let is_plain = match self.origin {
             Origin::Push => self.share().is_none(),
-            Origin::Shown { matching, .. } => matching != Matching::Shared,
+            Origin::Untracked { matching, .. } => matching != Matching::Shared,
             Origin::Resumed | Origin::Retained(_) | Origin::Trailing(_) => false,
         };
         is_plain && !self.is_begun() && message.kind == PushKind::Topic
@@ -51,7 +51,7 @@ impl<M: MessageHandle> Deliveries<M> {
     /// Returns whether live messages can wait any longer. Otherwise QoS 0 messages would soon be dropped, or the pull that
     /// a page has to follow would never start.
     pub(in crate::mqtt) fn has_room_to_hold(&self) -> bool {
-        self.shown_len < SHOWN_LEN_MAX / 2
+        self.untracked_len < UNTRACKED_LEN_MAX / 2
             && (self.feed != Feed::Behind || usize::from(self.pushes) <= PULL_BELOW)
     }
 

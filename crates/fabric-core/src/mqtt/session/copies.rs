@@ -117,7 +117,7 @@ impl<M: MessageHandle> Live<M> {
             Ok(written) => written,
             Err(reason) => {
                 let may_have_arrived = self.end_copies(push, out);
-                if matches!(waiting.origin, Origin::Shown { .. }) {
+                if matches!(waiting.origin, Origin::Untracked { .. }) {
                     out.push(Action::Dropped(1));
                 } else if !may_have_arrived {
                     self.skip(cx, (push, message.kind), reason, at.ms, out);

@@ -189,11 +189,12 @@ impl<M: MessageHandle> Session<M> {
         expires_at_ms: Option<EdgeMs>,
     ) -> OfferResult<'a, M> {
         let Some((cx, live)) = self.live_mut() else { return OfferResult::NotWanted };
-        let Some(view) = live.subscriptions.view_of_shown(message.message(), live.no, own, matching) else {
+        let Some(view) = live.subscriptions.view_of_untracked(message.message(), live.no, own, matching)
+        else {
             return OfferResult::NotWanted;
         };
         if cx.awaits_permissions
-            || live.deliveries.has_unordered_shown()
+            || live.deliveries.has_unordered_untracked()
             || live.expects_retained(message.message())
         {
             return OfferResult::Later;
@@ -240,10 +241,10 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let Some((cx, live)) = self.live_mut() else { return };
-        if live.subscriptions.view_of_shown(message.message(), live.no, own, matching).is_none() {
+        if live.subscriptions.view_of_untracked(message.message(), live.no, own, matching).is_none() {
             return;
         }
-        if !live.deliveries.has_room_for_shown(message.message().retain) {
+        if !live.deliveries.has_room_for_untracked(message.message().retain) {
             return out.push(Action::Dropped(1));
         }
         let is_early = match matching {
@@ -257,7 +258,7 @@ impl<M: MessageHandle> Session<M> {
         let position = if is_early { order.position.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = blocks_of(message.message().size());
-        let origin = Origin::Shown { own, matching, blocks };
+        let origin = Origin::Untracked { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
@@ -267,9 +268,9 @@ impl<M: MessageHandle> Session<M> {
             && !is_early
             && !live.expects_retained(message.message())
         {
-            live.deliveries.put_shown_ahead(order, live.no.is_some(), waiting);
+            live.deliveries.put_untracked_ahead(order, live.no.is_some(), waiting);
         } else {
-            live.deliveries.put_shown(order, live.no.is_some(), waiting);
+            live.deliveries.put_untracked(order, live.no.is_some(), waiting);
         }
         live.flush(cx, at, out);
     }

@@ -57,7 +57,7 @@ impl<M: MessageHandle> Live<M> {
         let is_uncertain = answered.is_repeated && committed.is_some();
         let mut dropped = 0;
         deliveries.retain_early(no.is_some(), |waiting| {
-            let Origin::Shown { own, matching, .. } = &mut waiting.origin else { return None };
+            let Origin::Untracked { own, matching, .. } = &mut waiting.origin else { return None };
             let message = waiting.queued.message.as_ref()?.message();
             let after =
                 PushId::new(committed.unwrap_or_default().partition(), waiting.queued.head.id().counter());

@@ -122,7 +122,7 @@ impl<M: MessageHandle> Live<M> {
     /// Writes the QoS 0 messages at the front of the queue, up to the first push or retained message.
     pub(super) fn write_transients(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         let is_transient = |next: &Waiting<M>| match next.origin {
-            Origin::Shown { matching, .. } => matching != Matching::BestEffort,
+            Origin::Untracked { matching, .. } => matching != Matching::BestEffort,
             _ => false,
         };
         let mut room = if cx.awaits_permissions { 0 } else { at.room };
@@ -224,7 +224,7 @@ impl<M: MessageHandle> Live<M> {
                 self.end_copies(waiting.queued.head.id(), out);
             } else if let Some(packet_id) = waiting.packet_id {
                 self.give_up(packet_id, out);
-            } else if matches!(waiting.origin, Origin::Shown { .. }) {
+            } else if matches!(waiting.origin, Origin::Untracked { .. }) {
                 out.push(Action::Dropped(1));
             } else if let Some(message) = waiting.queued.message.as_ref().filter(|_| too_large) {
                 let (push, reason) = (waiting.queued.head.id(), DropReason::TooLarge);
@@ -275,7 +275,7 @@ impl<M: MessageHandle> Live<M> {
                 }
                 len
             }
-            Err(_) if matches!(origin, Origin::Shown { .. }) => {
+            Err(_) if matches!(origin, Origin::Untracked { .. }) => {
                 out.push(Action::Dropped(1));
                 0
             }
@@ -317,8 +317,8 @@ impl<M: MessageHandle> Live<M> {
                 let identifiers = (identifier != 0).then_some(identifier).into_iter().collect();
                 View { identifiers, retain: true }
             }
-            Origin::Shown { own, matching, .. } => {
-                self.subscriptions.view_of_shown(message, self.no, own, matching)?
+            Origin::Untracked { own, matching, .. } => {
+                self.subscriptions.view_of_untracked(message, self.no, own, matching)?
             }
             // A resumed retained message keeps its RETAIN flag ([MQTT-3.3.1-8]).
             Origin::Resumed if push.is_retained() => {

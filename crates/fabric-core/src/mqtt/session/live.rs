@@ -260,8 +260,8 @@ impl<M: MessageHandle> Live<M> {
             self.leave_retained(out);
         }
         let unacknowledged = recorded.then(|| self.unacknowledged());
-        if let shown @ 1.. = self.deliveries.shown() {
-            out.push(Action::Dropped(shown as u32));
+        if let count @ 1.. = self.deliveries.untracked_count() {
+            out.push(Action::Dropped(count as u32));
         }
         for waiting in self.deliveries.queue.take() {
             let share = waiting.share();
