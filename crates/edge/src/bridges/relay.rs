@@ -226,6 +226,11 @@ impl Relay {
     }
 
     fn answered(&mut self, by: Side, answer: &PubAck) -> Result<Event, String> {
+        // A repeated or stray PUBACK must not acknowledge a message that still waits for the window.
+        let Some(at) = self.to[by as usize].unanswered.iter().position(|(pkid, _)| *pkid == answer.pkid)
+        else {
+            return Ok(Event::Nothing);
+        };
         let said = || format!("{} responded to a message with {:?}", by.name(), answer.reason);
         let has_lost_flag = self.to[by as usize].unretained.remove(&answer.pkid);
         let event = match answer.reason {
@@ -244,10 +249,8 @@ impl Relay {
         self.to[by.other() as usize].acknowledge(answer.pkid, reason)?;
         let outlet = &mut self.to[by as usize];
         (outlet.has_answered, outlet.is_probing) = (true, false);
-        if let Some(at) = outlet.unanswered.iter().position(|(pkid, _)| *pkid == answer.pkid) {
-            outlet.unanswered.remove(at);
-            outlet.window += 1;
-        }
+        outlet.unanswered.remove(at);
+        outlet.window += 1;
         outlet.go_on().map(|()| event)
     }
 }
@@ -315,6 +318,16 @@ mod tests {
         );
         assert_eq!(sent(&mut relay, Remote), [answer(7, PubAckReason::Success)]);
         assert_eq!(sent(&mut relay, Local), [message(8, "x")]);
+    }
+
+    #[test]
+    fn a_puback_for_a_message_that_was_not_sent_acknowledges_nothing() {
+        let mut relay = relay(1);
+        for pkid in [7, 8] {
+            relay.handle(Local, message(pkid, "x")).unwrap();
+        }
+        assert_eq!(relay.handle(Remote, answer(8, PubAckReason::Success)), Ok(Event::Nothing));
+        assert_eq!(sent(&mut relay, Local), []);
     }
 
     #[test]
@@ -386,6 +399,9 @@ mod tests {
             relay.handle(Local, message(1, &"x".repeat(200))),
             Ok(Event::Refused { has_receipt: true, .. })
         ));
+        for pkid in [2, 3] {
+            relay.handle(Local, message(pkid, "x")).unwrap();
+        }
         assert!(matches!(
             relay.handle(Remote, answer(2, PubAckReason::NotAuthorized)),
             Ok(Event::Refused { has_receipt: true, .. })
@@ -400,6 +416,8 @@ mod tests {
     #[test]
     fn a_dropped_message_has_no_receipt_if_it_is_incoming_or_has_qos_0() {
         let mut relay = relay(9);
+        relay.handle(Remote, message(2, "x")).unwrap();
+        assert_eq!(sent(&mut relay, Local), [message(2, "x")]);
         let at_most_once = Publish::new("a\r", QoS::AtMostOnce, "x", None);
         for (from, packet) in [
             (Remote, message(1, &"x".repeat(200))),
