@@ -4,7 +4,7 @@ use cluster_proto::{Level, link, raft_rpc};
 
 use crate::identity::Roles;
 
-/// The conversations nodes have.
+/// The protocols between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alpn {
     /// Raft between control nodes.
@@ -14,7 +14,7 @@ pub enum Alpn {
 }
 
 impl Alpn {
-    /// Its names on the wire, one for each level, the newest first: of those that both ends know the first is taken.
+    /// Returns the ALPN name for each level, newest first. TLS selects the first that both ends support.
     pub fn names(self) -> Vec<Vec<u8>> {
         Level::all().map(|level| self.name_at(level)).collect()
     }
@@ -26,7 +26,7 @@ impl Alpn {
         }
     }
 
-    /// Whether a node with these roles may dial with it.
+    /// Returns whether a node with these roles may dial with this protocol.
     pub fn admits(self, roles: Roles) -> bool {
         match self {
             Self::Raft => roles.control,

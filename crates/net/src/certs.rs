@@ -27,30 +27,30 @@ use crate::{
 
 /// The DNS name every node certificate carries and every dialling node verifies.
 pub const SERVER_NAME: &str = "carillon";
-/// The hosts that every node certificate has.
+/// The hosts that every node certificate contains.
 pub(crate) const COMMON_HOSTS: [&str; 4] = [SERVER_NAME, "localhost", "127.0.0.1", "::1"];
 /// The CA's certificate, inside its directory.
 pub const AUTHORITY_FILE: &str = "ca.pem";
 /// The CA's private key: needed to sign, never on a node.
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";
 
-/// Validity of what `carillon certs` writes.
+/// The validity of the node and operator certificates that `carillon certs` writes.
 pub const VALIDITY_DEFAULT: Duration = Duration::from_secs(2 * 365 * 86_400);
-/// Validity of the CA, and of everything in a development directory, which nobody renews.
+/// The validity of a CA, and of development certificates, which are never renewed.
 pub const VALIDITY_LONG: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// 2026-01-01 in Unix seconds, before this program was written.
 pub const EARLIEST_TIME_S: u32 = 1_767_225_600;
-/// Certificates begin this long ago: clocks of machines differ.
+/// Certificates are backdated by this much, because the clocks of machines differ.
 pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(86_400);
 
-/// Where a certificate lies.
+/// The paths of a certificate, its key and its CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificatePaths {
     /// The CA's certificate.
     pub ca: PathBuf,
-    /// The certificate chain, own certificate first.
+    /// The certificate chain, leaf first.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The private key of the leaf certificate.
     pub key: PathBuf,
 }
 
@@ -80,7 +80,7 @@ pub fn signing_request(names: Vec<String>) -> Result<(String, Vec<u8>), CertsErr
     Ok((key.serialize_pem(), params.serialize_request(&key)?.der().to_vec()))
 }
 
-/// Makes the cluster's CA in `dir`: [`AUTHORITY_FILE`] and [`AUTHORITY_KEY_FILE`]. Refuses to replace one.
+/// Creates the cluster's CA in `dir`: [`AUTHORITY_FILE`] and [`AUTHORITY_KEY_FILE`]. Refuses to replace a CA.
 pub fn write_authority(dir: &Path) -> Result<(), CertsError> {
     let path = dir.join(AUTHORITY_KEY_FILE);
     if path.exists() {
@@ -92,9 +92,8 @@ pub fn write_authority(dir: &Path) -> Result<(), CertsError> {
     write_public(&dir.join(AUTHORITY_FILE), &certificate.pem())
 }
 
-/// Signs a certificate for a node with the CA in `dir`: `node-<id>.pem` and `node-<id>.key` beside it.
-/// `hosts` are the names and addresses under which clients of the API and terminals reach it. Replaces an older
-/// certificate of the node, with a new key.
+/// Signs a node certificate with the CA in `dir`, and writes `node-<id>.pem` and `node-<id>.key` there, replacing any
+/// older certificate and key. `hosts` are the names and addresses at which API clients and terminals reach the node.
 pub fn write_node(
     dir: &Path,
     id: NodeId,
@@ -117,7 +116,7 @@ pub(crate) fn operator_params(until: SystemTime) -> Result<CertificateParams, Ce
 }
 
 impl Certificates {
-    /// Reads a certificate of a node and checks that it is one.
+    /// Reads a certificate with its key and CA, and checks that it names a node or an operator.
     pub fn load(paths: &CertificatePaths) -> Result<Self, CertsError> {
         let authorities = Authorities::read(&paths.ca)?;
         let pair = Pair::read(&paths.cert, &paths.key)?;
@@ -135,7 +134,7 @@ impl Certificates {
         })
     }
 
-    /// For development: a CA and one certificate with both roles in `dir`, made once and reused.
+    /// Loads a development certificate with both roles from `dir`. Creates it and its CA if they are missing.
     pub fn ephemeral(dir: &Path, id: NodeId) -> Result<Self, CertsError> {
         fs::create_dir_all(dir).map_err(|source| CertsError::File { path: dir.to_owned(), source })?;
         if !dir.join(AUTHORITY_KEY_FILE).exists() {
@@ -148,7 +147,7 @@ impl Certificates {
         Self::load(&paths)
     }
 
-    /// The node this certificate is for; `None` for an operator's, which no endpoint can use.
+    /// Returns the certificate's node, or `None` for an operator's certificate, which no endpoint can use.
     pub fn identity(&self) -> Option<Identity> {
         match self.peer {
             Peer::Node(identity) => Some(identity),
@@ -158,14 +157,14 @@ impl Certificates {
 }
 
 impl fmt::Debug for Certificates {
-    /// Without the key.
+    /// Omits the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Certificates").field("peer", &self.peer).finish_non_exhaustive()
     }
 }
 
 impl CertificatePaths {
-    /// `<name>.pem` and `<name>.key` beside the CA.
+    /// Returns the paths `<name>.pem`, `<name>.key` and `ca.pem` in `dir`.
     pub fn in_dir(dir: &Path, name: &str) -> Self {
         Self {
             ca: dir.join(AUTHORITY_FILE),
@@ -229,7 +228,7 @@ pub(crate) fn read_key(path: &Path) -> Result<KeyPair, CertsError> {
         .map_err(|_| CertsError::Pem { path: path.to_owned(), what: "private key" })
 }
 
-/// For a CA below which at most `depth` further CAs may follow.
+/// Returns the parameters of a CA below which at most `depth` further CAs may follow.
 pub(crate) fn authority_params(common_name: &str, depth: u8) -> CertificateParams {
     let mut params = params(common_name, SystemTime::now() + VALIDITY_LONG);
     // Nothing renews a CA, so it must stay valid when a clock that was ahead is corrected.
@@ -273,14 +272,14 @@ pub fn write_public(path: &Path, text: &str) -> Result<(), CertsError> {
     write_file(path, text, 0o644)
 }
 
-/// Writes beside and renames, so that a reader sees the old file or the new one, and a key never has a wider mode.
+/// Writes a new file and renames it, so that readers see the old or the new content, and a key never has a wider mode.
 fn write_file(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     use std::os::unix::fs::OpenOptionsExt;
     let fail = |source| CertsError::File { path: path.to_owned(), source };
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
     let beside = PathBuf::from(beside);
-    // Left over from a crash, perhaps with another mode.
+    // A crash may have left the temporary file behind, possibly with another mode.
     match fs::remove_file(&beside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(fail(error)),
         _ => {}

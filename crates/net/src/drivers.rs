@@ -23,7 +23,7 @@ tokio::task_local! {
     static DESTINATION: Cell<Option<oneshot::Receiver<Handle>>>;
 }
 
-/// Calls `start`. The task that quinn spawns meanwhile runs on the current runtime, until another is sent to it.
+/// Calls `start`. The task that quinn spawns in it stays on this runtime until the returned sender names another.
 pub(crate) fn movable<T>(start: impl FnOnce() -> T) -> (T, oneshot::Sender<Handle>) {
     let (move_to, destination) = oneshot::channel();
     (DESTINATION.sync_scope(Cell::new(Some(destination)), start), move_to)
@@ -62,7 +62,7 @@ impl quinn::Runtime for Drivers {
     }
 }
 
-/// Follows its task to another runtime. A plain [`Sleep`] would keep waking, and depending on, the first one.
+/// A timer that follows its task to another runtime. A plain [`Sleep`] would keep waking and needing the first one.
 #[derive(Debug)]
 struct Timer {
     sleep: Pin<Box<Sleep>>,

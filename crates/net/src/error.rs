@@ -6,7 +6,7 @@ use rustls::server::VerifierBuilderError;
 
 use crate::identity::IdentityError;
 
-/// Why certificates cannot be made or read.
+/// Why certificates cannot be created or read.
 #[derive(Debug, thiserror::Error)]
 pub enum CertsError {
     /// A file cannot be read or written.
@@ -17,7 +17,7 @@ pub enum CertsError {
         /// The I/O error.
         source: io::Error,
     },
-    /// Not PEM, or not of the kind that belongs there.
+    /// The file is not PEM, or has no usable block of the expected kind.
     #[error("{path} contains no usable {what}", path = .path.display())]
     Pem {
         /// The file.
@@ -37,10 +37,10 @@ pub enum CertsError {
     #[error("{path} already exists: a cluster has one CA, so use that one or choose \
         another directory", path = .0.display())]
     AuthorityExists(PathBuf),
-    /// A host that cannot stand in a certificate.
+    /// A host is not valid as a subject alternative name.
     #[error("{0:?} is neither a host name nor an IP address")]
     BadHost(String),
-    /// The certificate of a node says nothing about a node.
+    /// The certificate does not identify a node or an operator.
     #[error("{path}: {source}", path = .path.display())]
     Identity {
         /// The file.
@@ -79,13 +79,13 @@ pub enum BindError {
         /// The I/O error.
         source: io::Error,
     },
-    /// The certificate is an operator's.
+    /// The certificate is not a node certificate.
     #[error("the certificate is not a node certificate: set tls.cert to one that was issued for a node")]
     NotANode,
     /// The CA's certificate cannot verify clients.
     #[error("the CA certificate is not usable: {0}")]
     Authority(#[from] VerifierBuilderError),
-    /// Key and certificate do not belong together, or are of a kind TLS does not know.
+    /// The key and the certificate do not match, or are of a kind that rustls does not support.
     #[error("the node certificate is not usable: {}", crate::wording::plain(&.0.to_string()))]
     Tls(#[from] rustls::Error),
 }

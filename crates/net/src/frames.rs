@@ -18,44 +18,44 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::quic::close;
 
-/// Encoded bytes a sender holds before `feed` waits for QUIC to take them. A frame is never split over it, so the
-/// most it holds is this and one frame. Eight segmentation-offload batches of 16 KiB are plenty to keep QUIC busy.
+/// The number of buffered bytes at which `feed` flushes. Frames are not split, so the buffer can exceed this by one
+/// frame. Eight segmentation-offload batches of 16 KiB are enough to keep QUIC busy.
 const BUFFER_LEN_MAX: usize = 128 * 1024;
-/// Most bytes taken from QUIC at once: what is buffered beyond the frame being read.
+/// The most bytes read from QUIC at once, which bounds the read-ahead beyond the current frame.
 const READ_LEN_MAX: usize = 64 * 1024;
-/// A buffer that grew beyond this for one large frame is given back with that frame.
+/// A buffer that a large frame has grown beyond this size is freed with that frame.
 const IDLE_CAPACITY_MAX: usize = 256 * 1024;
 
-/// Why a framed stream is over before its end.
+/// Why a frame cannot be sent or received.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The connection is gone.
+    /// The connection is lost.
     #[error("the connection is lost: {0}")]
     Connection(#[from] ConnectionError),
-    /// The other side has no use for this stream any more.
+    /// The peer stopped or reset the stream.
     #[error("the peer stopped the stream (code {0})")]
     Stopped(VarInt),
-    /// Ended by ourselves before.
+    /// This end has already closed the stream.
     #[error("the stream is closed")]
     Closed,
     /// The stream ended inside a frame.
     #[error("the stream ended {0} bytes into a frame")]
     Truncated(usize),
-    /// A stream without its header.
+    /// The stream ended before its header.
     #[error("the stream ended before its header")]
     NoHeader,
-    /// Bytes that are no frame, or a frame too long to send.
+    /// The received bytes are not a valid frame, or a frame is too long to send.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
 
 impl FrameError {
-    /// Bytes came that are no frame of ours: another version sent them, or somebody who should not.
+    /// Returns whether a received frame was malformed, which indicates another version or a misbehaving peer.
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Codec(CodecError::Malformed(_)))
     }
 
-    /// What the connection is closed with, where a stream's failure is the connection's end.
+    /// Returns the close code to use if this error ends the connection.
     pub fn close_code(&self) -> VarInt {
         match self {
             Self::Codec(_) | Self::Truncated(_) | Self::NoHeader => close::PROTOCOL,
@@ -66,12 +66,12 @@ impl FrameError {
 
 /// The sending half of a stream of `T`.
 ///
-/// Dropping it ends the stream cleanly, without what was fed and not flushed; use [`FrameSender::finish`].
+/// Dropping the sender ends the stream cleanly, but discards unflushed frames. Use [`FrameSender::finish`].
 pub struct FrameSender<T> {
     stream: SendStream,
-    /// Encoded, not handed over yet.
+    /// Encoded frames that have not been passed to QUIC yet.
     buffer: BytesMut,
-    /// Being handed over: out of `buffer`, so that a cancelled flush continues where it stopped.
+    /// The bytes that are being written. They are kept here so that a cancelled flush resumes where it stopped.
     writing: Bytes,
     frame: PhantomData<fn(T)>,
 }
@@ -84,13 +84,12 @@ pub struct FrameReceiver<T> {
 }
 
 impl<T: Serialize> FrameSender<T> {
-    /// Frames on `stream`, which may have carried a header before.
+    /// Wraps `stream`, on which a header may already have been written.
     pub fn new(stream: SendStream) -> Self {
         Self { stream, buffer: BytesMut::new(), writing: Bytes::new(), frame: PhantomData }
     }
 
-    /// Encodes a frame into the buffer. Waits only when the buffer is full. The frame is in the buffer or handed
-    /// over as soon as this was polled once, cancelled or not.
+    /// Buffers a frame, and flushes if the buffer is full. After the first poll, cancelling does not lose the frame.
     pub async fn feed(&mut self, frame: &T) -> Result<(), FrameError> {
         codec::encode(frame, &mut self.buffer)?;
         if self.buffer.len() >= BUFFER_LEN_MAX { self.flush().await } else { Ok(()) }
@@ -101,7 +100,7 @@ impl<T: Serialize> FrameSender<T> {
         Ok(codec::encode(frame, &mut self.buffer)?)
     }
 
-    /// Hands everything to QUIC. Waits while the peer does not read (flow control).
+    /// Writes all buffered frames to QUIC. Waits while flow control blocks the stream.
     pub async fn flush(&mut self) -> Result<(), FrameError> {
         loop {
             while !self.writing.is_empty() {
@@ -116,13 +115,13 @@ impl<T: Serialize> FrameSender<T> {
         }
     }
 
-    /// One frame, at once.
+    /// Encodes a frame and flushes.
     pub async fn send(&mut self, frame: &T) -> Result<(), FrameError> {
         codec::encode(frame, &mut self.buffer)?;
         self.flush().await
     }
 
-    /// Bytes encoded and not handed to QUIC.
+    /// Returns the number of encoded bytes that have not been written to QUIC.
     pub fn unflushed(&self) -> usize {
         self.buffer.len() + self.writing.len()
     }
@@ -135,23 +134,23 @@ impl<T: Serialize> FrameSender<T> {
 
     /// Streams with a higher priority are sent first; 0 is the default.
     pub fn set_priority(&self, priority: i32) {
-        // Fails on a closed stream only, and there nothing is sent.
+        // This fails only on a closed stream, where the priority does not matter.
         let _ = self.stream.set_priority(priority);
     }
 
-    /// The stream, for what follows the frames. What was not flushed is lost.
+    /// Returns the stream, for data that follows the frames. Unflushed frames are lost.
     pub fn into_inner(self) -> SendStream {
         self.stream
     }
 }
 
 impl<T: DeserializeOwned> FrameReceiver<T> {
-    /// Frames on `stream`.
+    /// Wraps `stream`.
     pub fn new(stream: RecvStream) -> Self {
         Self { stream, buffer: BytesMut::new(), frame: PhantomData }
     }
 
-    /// The next frame; `None` at the clean end.
+    /// Returns the next frame, or `None` if the stream has ended cleanly.
     pub async fn recv(&mut self) -> Result<Option<T>, FrameError> {
         loop {
             if let Some(frame) = self.try_recv()? {
@@ -165,7 +164,7 @@ impl<T: DeserializeOwned> FrameReceiver<T> {
         }
     }
 
-    /// The next frame if it has been read already: to take all that came together before acting on it.
+    /// Returns the next frame if it is already buffered, so that frames that arrived together can be handled together.
     pub fn try_recv(&mut self) -> Result<Option<T>, FrameError> {
         if self.buffer.is_empty() {
             if self.buffer.capacity() > IDLE_CAPACITY_MAX {
@@ -176,18 +175,18 @@ impl<T: DeserializeOwned> FrameReceiver<T> {
         let is_large = self.buffer.len() > IDLE_CAPACITY_MAX;
         let frame = codec::decode(&mut self.buffer)?;
         if is_large && frame.is_some() {
-            // The rest shares the frame's allocation, which an idle stream would keep.
+            // The remaining bytes share the frame's allocation, which an idle stream would otherwise keep alive.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         Ok(frame)
     }
 
-    /// Goes on with frames of another type: after a header.
+    /// Changes the frame type, typically after the header.
     pub fn retype<U: DeserializeOwned>(self) -> FrameReceiver<U> {
         FrameReceiver { stream: self.stream, buffer: self.buffer, frame: PhantomData }
     }
 
-    /// The stream, and what was read from it beyond the last frame.
+    /// Returns the stream and the bytes that were read beyond the last frame.
     pub fn into_parts(self) -> (RecvStream, Bytes) {
         (self.stream, self.buffer.freeze())
     }
@@ -205,7 +204,7 @@ impl<T> fmt::Debug for FrameReceiver<T> {
     }
 }
 
-/// Opens a bidirectional stream and writes its header. The peer sees it with that.
+/// Opens a bidirectional stream and writes its header, which makes the stream visible to the peer.
 pub async fn open_bi<H, S, R>(
     connection: &quinn::Connection,
     header: &H,
@@ -237,21 +236,21 @@ async fn with_header<H: Serialize, S: Serialize>(
     Ok(FrameSender::new(sender.into_inner()))
 }
 
-/// A stream the peer opened, its header read. Give its halves their types by the header.
+/// A stream that the peer opened and whose header has been read. The header tells the caller the frame types.
 #[derive(Debug)]
 pub struct Accepted<H = StreamHeader> {
-    /// What it is for.
+    /// The header, which states the stream's purpose.
     pub header: H,
-    /// Towards the peer; `None` on a unidirectional stream.
+    /// The sending half, or `None` on a unidirectional stream.
     pub send: Option<SendStream>,
     recv: FrameReceiver<H>,
 }
 
 /// Waits for the next bidirectional stream of the peer and reads its header.
 ///
-/// Not safe to cancel between stream and header, so give it a task of its own, or end the connection after
-/// cancelling. A peer that opens a stream and withholds the header holds up its own further streams only. Only
-/// [`FrameError::Connection`] says that there will be no further stream.
+/// This is not cancel safe between accepting the stream and reading its header: run it in its own task, or close the
+/// connection after cancelling. A peer that withholds a header delays only its own later streams. Only
+/// [`FrameError::Connection`] means that no more streams will arrive.
 pub async fn accept_bi<H: DeserializeOwned>(
     connection: &quinn::Connection,
 ) -> Result<Accepted<H>, FrameError> {
@@ -259,7 +258,7 @@ pub async fn accept_bi<H: DeserializeOwned>(
     read_header(Some(send), recv).await
 }
 
-/// Waits for the next unidirectional stream of the peer and reads its header; as [`accept_bi`].
+/// Like [`accept_bi`], for a unidirectional stream.
 pub async fn accept_uni<H: DeserializeOwned>(
     connection: &quinn::Connection,
 ) -> Result<Accepted<H>, FrameError> {
@@ -277,8 +276,7 @@ async fn read_header<H: DeserializeOwned>(
 }
 
 impl<H: DeserializeOwned> Accepted<H> {
-    /// Both halves of a bidirectional stream; an error on a unidirectional one, where the header promised more
-    /// than the stream is.
+    /// Returns both halves of the stream. Fails if the stream is unidirectional.
     pub fn into_bi<S, R>(self) -> Result<(FrameSender<S>, FrameReceiver<R>), FrameError>
     where
         S: Serialize,
@@ -288,7 +286,7 @@ impl<H: DeserializeOwned> Accepted<H> {
         Ok((FrameSender::new(send), self.recv.retype()))
     }
 
-    /// The receiving half.
+    /// Returns the receiving half.
     pub fn into_uni<R: DeserializeOwned>(self) -> FrameReceiver<R> {
         self.recv.retype()
     }

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Returns whether `host`, given without a port, is `localhost` or a loopback address. An IPv6 address may be in brackets.
+/// Returns whether `host`, without a port, is `localhost` or a loopback address. An IPv6 address may be in brackets.
 ///
 /// Callers decide by this whether secrets may be sent without TLS, so no name is resolved, and no other spelling (such
 /// as `LOCALHOST`, `127.1` or an IPv4-mapped address) is accepted.
@@ -13,8 +13,8 @@ pub fn is_loopback_host(host: &str) -> bool {
 
 /// Returns whether a connection comes from this machine, and so is exempt from limits per address.
 ///
-/// An address from `X-Forwarded-For` has the port 0, which TCP does not use. It is never exempt, because a proxy that is
-/// set up wrongly passes on what its client claims.
+/// An address from `X-Forwarded-For` has the port 0, which TCP does not use. Such an address is never exempt, because a
+/// misconfigured proxy passes on whatever its client claims.
 pub fn is_local_peer(peer: SocketAddr) -> bool {
     peer.ip().to_canonical().is_loopback() && peer.port() != 0
 }

@@ -31,12 +31,12 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 
 type Pool = legacy::Client<HttpsConnector<Tcp>, Full<Bytes>>;
 
-/// Follows no redirects. Cheap to clone; connections are shared, and kept for a while.
+/// An HTTP client that follows no redirects. Clones are cheap, and share a pool of connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     connector: Connector,
     kept_max: usize,
-    /// With the [`egress::version`] under which its connections were opened.
+    /// The connection pool, and the [`egress::version`] under which it was created.
     pool: Arc<Mutex<(u64, Pool)>>,
 }
 
@@ -51,7 +51,7 @@ impl Client {
     }
 }
 
-/// For one call at a time. Trusts the CAs of the system, and those of `ca`.
+/// Returns a client for one call at a time, which trusts the system's CAs and those of `ca`.
 pub fn trusting(ca: Option<&CaSource>, connect_timeout: Duration) -> anyhow::Result<Client> {
     let roots = ca.map(CaSource::read).transpose()?.map_or_else(RootCertStore::empty, |read| read.roots);
     Ok(Connector::new(roots, connect_timeout)?.client(1))
@@ -74,7 +74,7 @@ impl Connector {
         Ok(Self(connector.wrap_connector(Tcp { connect_timeout })))
     }
 
-    /// Returns a client that keeps so many connections to a host.
+    /// Returns a client that keeps at most `kept_max` idle connections per host.
     pub fn client(&self, kept_max: usize) -> Client {
         Client { connector: self.clone(), kept_max, pool: Arc::new(Mutex::new(self.pool(kept_max))) }
     }
@@ -89,7 +89,7 @@ impl Connector {
         (egress::version(), pool)
     }
 
-    /// Opens a connection, with TLS if the URL asks for it, and closes it without a request. The caller bounds the time.
+    /// Connects, with TLS if the URL requires it, and closes without a request. The caller bounds the time.
     pub async fn probe(&self, url: Uri) -> Result<(), String> {
         // This connector is always ready.
         let connecting = tower::Service::call(&mut self.0.clone(), url);

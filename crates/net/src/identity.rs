@@ -17,21 +17,21 @@ const EDGES: &str = "carillon://edges";
 /// The ids of edges that share a certificate: those with ten digits.
 const SHARED_IDS: Range<u64> = 1_000_000_000..10_000_000_000;
 
-/// A node, by its certificate.
+/// A node's id and roles, as its certificate states them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The node; 0, which none has, in [`Self::EDGES`].
+    /// The node's id. It is 0, which no node has, in [`Self::EDGES`].
     pub node: NodeId,
-    /// What it may do.
+    /// The roles that the node may take.
     pub roles: Roles,
 }
 
 /// The roles a certificate allows; at least one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
-    /// May speak Raft, and answer as a control node.
+    /// The node may take part in Raft and accept connections from other nodes.
     pub control: bool,
-    /// May open a link and hold terminals.
+    /// The node may open a link and serve terminals.
     pub edge: bool,
 }
 
@@ -44,22 +44,22 @@ pub enum Peer {
     Operator,
 }
 
-/// Why a certificate or its name says nothing.
+/// Why no identity can be read from a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// Not X.509.
+    /// The certificate is not valid X.509.
     #[error("certificate is not valid X.509: {0}")]
     Malformed(String),
-    /// No name of ours: signed by the cluster's CA, but not written by `carillon certs`.
+    /// The certificate has no `carillon://` name, so `carillon certs` did not issue it.
     #[error("certificate has no {SCHEME} name: issue it with `carillon certs`")]
     NoName,
-    /// More than one: nobody is two nodes.
+    /// The certificate has more than one `carillon://` name.
     #[error("certificate has two carillon names, {0} and {1}; expected exactly one")]
     TwoNames(String, String),
-    /// A name of ours that cannot be read.
+    /// The `carillon://` name cannot be parsed.
     #[error("certificate name {0:?} is invalid; expected {NODE}<id>?roles=<roles>, {EDGES} or {OPERATOR}")]
     BadName(String),
-    /// A role nobody knows, or none at all.
+    /// The name has an unknown role, or no role.
     #[error(transparent)]
     BadRoles(#[from] RolesError),
 }
@@ -67,10 +67,10 @@ pub enum IdentityError {
 /// Why a text is not a list of roles.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RolesError {
-    /// Not `control` or `edge`.
+    /// A role is neither `control` nor `edge`.
     #[error("unknown role {0:?}, expected control or edge")]
     Unknown(String),
-    /// An empty list.
+    /// The list is empty.
     #[error("no role given, expected control, edge or both")]
     Empty,
 }
@@ -80,7 +80,7 @@ impl Roles {
     pub const BOTH: Self = Self { control: true, edge: true };
     /// A control node without terminals.
     pub const CONTROL: Self = Self { control: true, edge: false };
-    /// A push edge.
+    /// An edge without the control role.
     pub const EDGE: Self = Self { control: false, edge: true };
 }
 
@@ -115,13 +115,13 @@ impl Identity {
     /// Any of the edges that share a certificate.
     pub const EDGES: Self = Self { node: NodeId(0), roles: Roles::EDGE };
 
-    /// Whether its holder may run under this id.
+    /// Returns whether the certificate's holder may run with the id `node`.
     pub fn may_be(self, node: NodeId) -> bool {
         if self == Self::EDGES { SHARED_IDS.contains(&node.0) } else { self.node == node }
     }
 
-    /// The id of one of [`Self::EDGES`]. No two that run have one address; and as addresses are used again, so are the ids,
-    /// each of which leaves a row in the tables.
+    /// Derives the id of one of [`Self::EDGES`] from its link address, which no two running edges share. Each id leaves
+    /// a row in the tables, so a reused address gets the same id again.
     pub fn id_at(link_address: &str) -> NodeId {
         let digest = ring::digest::digest(&ring::digest::SHA256, link_address.as_bytes());
         let number = digest.as_ref()[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
@@ -157,7 +157,7 @@ impl Peer {
         }
     }
 
-    /// Returns `false` if the certificate is certainly no operator's. Much cheaper than parsing it.
+    /// Returns `false` if the certificate cannot be an operator's. This is much cheaper than parsing it.
     pub fn may_be_operator(der: &[u8]) -> bool {
         der.windows(OPERATOR.len()).any(|bytes| bytes == OPERATOR.as_bytes())
     }
@@ -172,14 +172,14 @@ impl Peer {
         let bad = || IdentityError::BadName(name.to_owned());
         let (id, roles) =
             name.strip_prefix(NODE).and_then(|rest| rest.split_once("?roles=")).ok_or_else(bad)?;
-        // `u64::from_str` accepts a sign; a node has one spelling only.
+        // `u64::from_str` accepts a sign and leading zeros, but each id must have only one spelling.
         let node = id.parse().ok().filter(|node: &u64| node.to_string() == id).ok_or_else(bad)?;
         Ok(Self::Node(Identity { node: NodeId(node), roles: roles.parse()? }))
     }
 }
 
 impl fmt::Display for Peer {
-    /// The name as it stands in the certificate.
+    /// Formats the name as it appears in the certificate.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(Identity::EDGES) => f.write_str(EDGES),

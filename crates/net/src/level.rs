@@ -7,17 +7,17 @@ use std::sync::{
 
 use cluster_proto::Level;
 
-/// The level that the leader told an edge; nodes with the control role ask their tables.
+/// The level that the leader last reported to an edge. Control nodes read the level from their tables instead.
 #[derive(Clone, Debug, Default)]
 pub struct ToldLevel(Arc<AtomicU32>);
 
 impl ToldLevel {
-    /// As the leader said, or as it speaks.
+    /// Stores the level that the leader has reported, or that its link's protocol implies.
     pub fn set(&self, level: Level) {
         self.0.store(level.number(), Ordering::Relaxed);
     }
 
-    /// `None`: nobody has told yet.
+    /// Returns the level, or `None` if none has been set yet.
     pub fn get(&self) -> Option<Level> {
         Level::known(self.0.load(Ordering::Relaxed))
     }

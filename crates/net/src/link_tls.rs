@@ -13,7 +13,7 @@ use crate::{
     validity::now_s,
 };
 
-/// Its name in metrics and logs.
+/// The listener's name in metrics and logs.
 const LISTENER: &str = "link";
 
 type IsOurs = dyn Fn(&Certificates) -> anyhow::Result<()> + Send + Sync;
@@ -40,8 +40,8 @@ impl InUse {
 }
 
 impl LinkTls {
-    /// Of an endpoint that has begun with `certificates`, from these files; `is_ours` refuses those of another node. What
-    /// others will refuse is shown all the same, with a warning: it may be their clocks that are wrong.
+    /// `endpoint` was bound with `certificates`, read from `paths`. On a reload, `is_ours` refuses those of another
+    /// node. A certificate that fails verification here causes only a warning, because a clock may be wrong.
     pub fn new(
         endpoint: Endpoint,
         paths: CertificatePaths,
@@ -57,7 +57,7 @@ impl LinkTls {
         Ok(slot)
     }
 
-    /// Whether other nodes take them now.
+    /// Checks that nodes with the same CAs would accept these certificates now.
     pub fn check(paths: &CertificatePaths, certificates: &Certificates) -> anyhow::Result<()> {
         let CertificatePaths { ca, cert, .. } = paths;
         Validity::of(cert, &certificates.chain)?.check_now()?;

@@ -17,24 +17,24 @@ use cluster_proto::{AppId, PushId, TerminalId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-/// Live traces that each app may open whatever other apps do.
+/// The number of traces that each app may open, regardless of `SHARED_TRACES`.
 const OWN_TRACES: usize = 2;
-/// An app gets further traces only while the node has fewer than these.
+/// An app may exceed `OWN_TRACES` only while fewer traces than this are open on the node.
 const SHARED_TRACES: usize = 32;
 const TRACES_PER_APP_MAX: usize = 8;
-/// Live traces of a node at a time: the leader compares each push with all of them.
+/// The most traces that are open on a node. The leader compares each push with all of them.
 const TRACES_MAX: usize = 1_024;
-/// Events that wait for one follower.
+/// The capacity of each trace's event queue.
 const EVENTS_MAX: usize = 4_096;
-/// Waves of a push that a trace knows; the oldest are forgotten.
+/// The most waves of a push that a trace remembers. The oldest are dropped first.
 pub const WAVES_MAX: usize = 4_096;
 
-/// What is followed.
+/// The terminal or push that a trace follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     /// The app of the terminal or push.
     pub app: AppId,
-    /// The same, as a CONNECT names it.
+    /// The app's name, as it appears in a CONNECT.
     pub app_name: String,
     /// The terminal or push.
     pub target: Target,
@@ -43,35 +43,35 @@ pub struct Subject {
 /// One terminal, or one push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// Whether it is registered or not.
+    /// A terminal, which need not be registered.
     Terminal(TerminalId),
-    /// With all its waves.
+    /// A push, including its waves.
     Push(PushId),
 }
 
-/// Whom and what an event concerns.
+/// The app, terminal and push that an event concerns.
 #[derive(Clone, Copy, Debug)]
 pub struct About<'a> {
     /// The app.
     pub app: AppId,
-    /// The terminal, if it is one.
+    /// The terminal, if the event concerns one.
     pub terminal: Option<&'a TerminalId>,
     /// The push or the wave, if there is one.
     pub push: Option<PushId>,
 }
 
-/// Something that happened. It never holds a credential or a payload.
+/// An event of a trace. It never contains a credential or a payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// Microseconds since the epoch, by this machine's clock.
     pub at_us: u64,
-    /// One word.
+    /// The kind of event, as one word.
     pub kind: &'static str,
-    /// As in [`About`].
+    /// The terminal, as in [`About`].
     pub terminal: Option<TerminalId>,
-    /// As in [`About`].
+    /// The push or wave, as in [`About`].
     pub push: Option<PushId>,
-    /// For people; what others have named is in quotes.
+    /// A description for people. Names that come from clients are quoted.
     pub detail: String,
 }
 
@@ -82,9 +82,9 @@ pub struct LiveTraces(Arc<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     is_any: AtomicBool,
-    /// Sorted by app.
+    /// The open traces, sorted by app.
     open: ArcSwap<Vec<Arc<Open>>>,
-    /// Held by whoever changes the two above.
+    /// Serializes changes of `is_any` and `open`.
     changing: Mutex<()>,
 }
 
@@ -96,7 +96,7 @@ struct Open {
     lost: AtomicU64,
 }
 
-/// The follower's end. Dropping it closes the trace.
+/// The reader's end of a trace. Dropping it closes the trace.
 #[derive(Debug)]
 pub struct LiveTrace {
     live_traces: LiveTraces,
@@ -113,7 +113,7 @@ pub struct LiveTrace {
 pub struct TooManyTraces;
 
 impl LiveTraces {
-    /// Begins to follow.
+    /// Opens a trace of `subject`.
     pub fn open(&self, subject: Subject) -> Result<LiveTrace, TooManyTraces> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let open =
@@ -130,13 +130,13 @@ impl LiveTraces {
         Ok(LiveTrace { live_traces: self.clone(), open, events })
     }
 
-    /// Whether anything is followed: one relaxed load.
+    /// Returns whether any trace is open. This costs one relaxed load.
     #[inline]
     pub fn is_any(&self) -> bool {
         self.0.is_any.load(Ordering::Relaxed)
     }
 
-    /// What is followed, each once.
+    /// Returns the subjects of the open traces, without duplicates.
     pub fn subjects(&self) -> Vec<Subject> {
         let mut subjects = Vec::<Subject>::new();
         for open in self.0.open.load().iter() {
@@ -147,14 +147,14 @@ impl LiveTraces {
         subjects
     }
 
-    /// Tells those who follow the terminal or the push. `detail` is called only for those who have room.
+    /// Sends an event to the traces of its terminal or push. `detail` is called only for queues that have room.
     pub fn tell(&self, about: About<'_>, kind: &'static str, detail: impl Fn() -> String) {
         for open in of_app(&self.0.open.load(), about.app).iter().filter(|open| open.wants(about)) {
             open.tell(about, kind, &detail);
         }
     }
 
-    /// Tells only those who follow `subject`.
+    /// Sends an event only to the traces of `subject`.
     pub fn tell_of(&self, subject: &Subject, push: Option<PushId>, kind: &'static str, detail: &str) {
         let terminal = match &subject.target {
             Target::Terminal(terminal) => Some(terminal),
@@ -165,7 +165,7 @@ impl LiveTraces {
         }
     }
 
-    /// A part of the push `of` goes out under the id `wave`.
+    /// Records that `wave` is a wave of the push `of`.
     pub fn wave(&self, wave: PushId, of: PushId) {
         for open in self.0.open.load().iter().filter(|open| open.subject.target == Target::Push(of)) {
             let mut waves = open.waves.lock();
@@ -209,14 +209,14 @@ impl Open {
 }
 
 impl LiveTrace {
-    /// Waits for events, and takes at most so many.
+    /// Waits for events, and returns at most `most`.
     pub async fn next(&mut self, most: usize) -> Vec<Event> {
         let mut events = Vec::new();
         self.events.recv_many(&mut events, most).await;
         events
     }
 
-    /// How many found no room since this was asked last.
+    /// Returns the number of events that were dropped since the last call.
     pub fn take_lost(&self) -> u64 {
         self.open.lost.swap(0, Ordering::Relaxed)
     }
@@ -228,7 +228,7 @@ impl Drop for LiveTrace {
     }
 }
 
-/// The time of events.
+/// Returns the timestamp for an event, in microseconds since the epoch.
 pub fn now_us() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
 }

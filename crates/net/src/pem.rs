@@ -16,17 +16,17 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::{error::CertsError, provider, validity::Validity, wording::plain};
 
-/// Far more than the bundle of a system has.
+/// The size limit of a file, far above that of a system's CA bundle.
 const LEN_MAX: usize = 16 * 1024 * 1024;
 
-/// The CAs of a file: all of them, or none.
+/// The CA certificates of a file. One unusable certificate makes the whole file unusable.
 #[derive(Debug)]
 pub struct Authorities {
-    /// As PEM that every library reads.
+    /// The file's text, normalized so that every PEM library reads it.
     pub text: String,
-    /// At least one.
+    /// The certificates; never empty.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The same, to verify with.
+    /// The certificates as trust anchors.
     pub roots: RootCertStore,
 }
 
@@ -63,22 +63,22 @@ impl From<PathBuf> for CaSource {
     }
 }
 
-/// A chain, and the key of its first certificate.
+/// A certificate chain, and the key of its first certificate.
 pub struct Pair {
-    /// As PEM that every library reads.
+    /// The text of the chain's file, normalized so that every PEM library reads it.
     pub cert_text: String,
-    /// The same.
+    /// The text of the key's file, normalized likewise.
     pub key_text: String,
-    /// The key.
+    /// The private key.
     pub key: PrivateKeyDer<'static>,
-    /// Both, to be shown.
+    /// The chain and the key, as rustls presents them.
     pub certified: Arc<CertifiedKey>,
-    /// Of the first certificate.
+    /// The validity period of the first certificate.
     pub validity: Validity,
 }
 
 impl Authorities {
-    /// Reads them.
+    /// Reads the CA certificates in `path`.
     pub fn read(path: &Path) -> Result<Self, CertsError> {
         Self::parse(path, text(path)?)
     }
@@ -103,7 +103,7 @@ impl Authorities {
 }
 
 impl Pair {
-    /// Reads them, from two files or twice the same.
+    /// Reads a chain and its key. Both paths may name the same file.
     pub fn read(cert: &Path, key: &Path) -> Result<Self, CertsError> {
         let pair = Self::read_any_version(cert, key)?;
         pair.certified.keys_match().map_err(|error| {
@@ -112,7 +112,7 @@ impl Pair {
         Ok(pair)
     }
 
-    /// As [`Self::read`], but also takes a certificate of X.509 version 1, which devices accept and rustls clients do not.
+    /// Like [`Self::read`], but also accepts X.509 version 1, which devices accept and rustls clients do not.
     pub fn read_any_version(cert: &Path, key: &Path) -> Result<Self, CertsError> {
         let cert_text = text(cert)?;
         let key_text = text(key)?;
@@ -152,18 +152,18 @@ impl Pair {
 }
 
 impl fmt::Debug for Pair {
-    /// Without the key.
+    /// Omits the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pair").field("validity", &self.validity).finish_non_exhaustive()
     }
 }
 
-/// With every block at the begin of a line: libraries pass over the others in silence.
+/// Reads a PEM file, and moves every block to the start of a line, because libraries silently skip other blocks.
 pub fn text(path: &Path) -> Result<String, CertsError> {
     let bytes = fs::read(path).map_err(|source| CertsError::File { path: path.to_owned(), source })?;
     let text = match carillon_text::decode(&bytes, LEN_MAX) {
         Ok(text) => text,
-        // What stands between the blocks may be in any code page.
+        // The text between blocks may be in any code page.
         Err(_) if !bytes.contains(&0) && bytes.windows(5).any(|some| some == b"BEGIN") => {
             String::from_utf8_lossy(&bytes)
         }
@@ -222,7 +222,7 @@ pub(crate) fn private_key(path: &Path, text: &str) -> Result<PrivateKeyDer<'stat
     })
 }
 
-/// What its first block says that it is.
+/// Describes a file by the label of its first block, for error messages.
 fn holds(text: &str) -> String {
     let label = text.split_once("-----BEGIN ").and_then(|(_, rest)| rest.lines().next()?.split_once('-'));
     label.map_or_else(|| "text without -----BEGIN".to_owned(), |(label, _)| format!("a block {label:?}"))

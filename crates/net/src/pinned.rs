@@ -19,7 +19,7 @@ use x509_parser::{
 
 use crate::provider;
 
-/// Accepts a certificate that is itself among the trusted ones, under any name, while it is valid. Any other needs a chain.
+/// Accepts a pinned certificate under any name while it is valid. Any other certificate needs a trusted chain.
 #[derive(Debug)]
 pub(crate) struct PinnedOrChained {
     pub(crate) pinned: Vec<CertificateDer<'static>>,
@@ -65,7 +65,7 @@ impl ServerCertVerifier for PinnedOrChained {
         self.chained.verify_tls12_signature(message, certificate, signature)
     }
 
-    /// By the bare key, because webpki reads no certificate of version 1.
+    /// Verifies with the raw public key, because webpki cannot parse X.509 version 1.
     fn verify_tls13_signature(
         &self,
         message: &[u8],

@@ -36,7 +36,7 @@ use crate::certs::{self, AUTHORITY_FILE, AUTHORITY_KEY_FILE, CertsError};
 pub const LIFETIME_DEFAULT: Duration = Duration::from_secs(90 * 86_400);
 /// The most issuers between the root and a node. webpki accepts six.
 pub const ISSUERS_MAX: u8 = 5;
-/// Several times the size of the longest chain.
+/// The size limit of a PEM input, several times the size of the longest chain.
 const PEM_LEN_MAX: usize = 32 * 1024;
 
 /// Creates a root CA that may sign issuers in `dir`. Keeps an existing root, and completes an interrupted call.
@@ -90,7 +90,7 @@ fn read_or_create_key(path: &Path) -> Result<KeyPair, CertsError> {
     Ok(key)
 }
 
-/// Returns at least one certificate.
+/// Decodes a PEM chain, which must have at least one certificate.
 fn decode(pem: &str) -> Result<Vec<CertificateDer<'static>>, CertsError> {
     if pem.len() > PEM_LEN_MAX {
         return Err(rejected("the certificate chain is too long"));

@@ -36,47 +36,47 @@ use crate::{
     setup,
 };
 
-/// Handshakes that may be under way; further ones are refused before any cryptography, and the dialler comes
-/// again. A signature and a verification each: 256 is a fraction of a second of one core.
+/// The most concurrent handshakes. Further ones are refused before any cryptography, and the dialling node retries.
+/// Each costs a signature and a verification, so 256 take a fraction of a second on one core.
 const HANDSHAKES_MAX: usize = 256;
-/// Connections open at once: 1,000 links, Raft between all members, and as much again for reconnect storms.
+/// The most open connections: 1,000 links, Raft between all members, and as many again for reconnect storms.
 const CONNECTIONS_MAX: usize = 4_096;
-/// Connections that finished their handshake and were not taken from [`Endpoint::accept`] yet. When full, the
-/// handshakes behind keep their permits, and new ones are refused.
+/// The most established connections that wait for [`Endpoint::accept`]. When the queue is full, finished handshakes
+/// keep their permits, so new handshakes are eventually refused.
 const ACCEPTED_MAX: usize = 64;
 /// A handshake takes 1 to 6 ms when nothing else runs.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// What only an operator ends is told this often, whoever dials how many times.
+/// The interval between warnings about the same handshake failure, however often the peer retries.
 const STRANGERS_TOLD_EVERY: Duration = Duration::from_secs(60);
-/// So many addresses and reasons at most within that time.
+/// The most pairs of address and alert that are logged within that interval.
 const STRANGERS_MAX: usize = 64;
-/// Longer than nodes wait between two tries.
+/// How long `Endpoint::refusal` reports a failure. This is longer than the pause between a node's retries.
 const REFUSAL_TOLD_FOR: Duration = Duration::from_secs(10);
-/// Close waits this long for peers to hear of it.
+/// How long `Endpoint::close` waits for peers to be notified.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a connection is closed with.
+/// The application error codes with which connections are closed.
 pub mod close {
     use quinn::VarInt;
 
-    /// The node goes down, or has no more use for the connection.
+    /// The node is shutting down, or no longer needs the connection.
     pub const DONE: VarInt = VarInt::from_u32(0);
-    /// The peer may not do this.
+    /// The peer is not authorized.
     pub const REFUSED: VarInt = VarInt::from_u32(1);
-    /// The peer broke the protocol.
+    /// The peer violated the protocol.
     pub const PROTOCOL: VarInt = VarInt::from_u32(2);
-    /// Not now; come again.
+    /// The node is busy, and the peer should retry later.
     pub const BUSY: VarInt = VarInt::from_u32(3);
 }
 
 /// An authenticated connection, dialled or accepted.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// What is spoken.
+    /// The negotiated protocol.
     pub alpn: Alpn,
-    /// How much of it: the highest level that both ends know.
+    /// The highest level that both ends support.
     pub level: Level,
-    /// The other side, by its certificate.
+    /// The peer's identity, from its certificate.
     pub peer: Identity,
     /// The connection.
     pub quic: quinn::Connection,
@@ -89,7 +89,7 @@ pub struct Endpoint(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     quic: quinn::Endpoint,
-    /// What it accepts.
+    /// The protocols that the endpoint accepts.
     alpns: Vec<Alpn>,
     dialling: ArcSwap<Dialling>,
     accepted: Mutex<mpsc::Receiver<Connection>>,
@@ -100,7 +100,7 @@ struct Inner {
     strangers: Arc<Strangers>,
 }
 
-/// How it dials, with the certificates of now.
+/// The client configurations and trusted CAs for the current certificates.
 #[derive(Debug)]
 struct Dialling {
     raft: quinn::ClientConfig,
@@ -108,35 +108,35 @@ struct Dialling {
     authorities: Vec<Authority>,
 }
 
-/// Tells of nodes with which no handshake succeeds before an operator does something, and not with each of their tries.
+/// Logs the handshake failures that need an operator, with a rate limit.
 #[derive(Debug, Default)]
 struct Strangers {
-    /// The last handshake that failed for a certificate.
+    /// The time and description of the last handshake failure that a certificate caused.
     refusal: parking_lot::Mutex<Option<(Instant, String)>>,
-    /// When each address was told of last, for each alert of either end.
+    /// The time of the last warning, by address, alert and `Alert::is_theirs`.
     told_at: parking_lot::Mutex<BTreeMap<(IpAddr, u8, bool), Instant>>,
 }
 
 /// The TLS alert that ended a handshake.
 struct Alert {
     description: AlertDescription,
-    /// The other end found the fault.
+    /// Whether the peer sent the alert.
     is_theirs: bool,
     words: String,
 }
 
-/// Why a node cannot be reached.
+/// Why a connection to a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// The name cannot be resolved.
     #[error("cannot resolve {address:?}: {source}")]
     Resolve {
-        /// As given.
+        /// The address as the caller gave it.
         address: String,
         /// The cause.
         source: io::Error,
     },
-    /// Resolved, but none of the addresses let us through; the last failure.
+    /// The name was resolved, but connecting failed at every address. Holds the last failure.
     #[error("cannot connect to {address}: {}", crate::wording::plain(&.reason.to_string()))]
     Failed {
         /// The address.
@@ -150,17 +150,17 @@ pub enum ConnectError {
     /// The peer is a node without the control role.
     #[error("{address} identified itself as {peer}, which is not a control node")]
     NotControl {
-        /// As given.
+        /// The address as the caller gave it.
         address: String,
-        /// The peer, by its certificate.
+        /// The peer's identity, from its certificate.
         peer: Identity,
     },
     /// The peer's certificate is not a node's.
     #[error("{address} presented a certificate that is not a node certificate: {source}")]
     Identity {
-        /// As given.
+        /// The address as the caller gave it.
         address: String,
-        /// What is wrong with it.
+        /// The cause.
         source: PeerError,
     },
 }
@@ -177,29 +177,28 @@ impl ConnectError {
 /// Why the peer of a connection is not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
-    /// Unreadable name.
+    /// The name in the certificate is missing or invalid.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// An operator: that certificate is for the API.
+    /// The certificate is an operator's, which is only for the API.
     #[error("an operator certificate cannot be used for connections between nodes")]
     Operator,
-    /// Its roles do not allow what it asked for.
+    /// The peer's roles do not allow the protocol.
     #[error("the certificate of {peer} lacks the role for {alpn} connections")]
     Role {
-        /// The peer, by its certificate.
+        /// The peer's identity, from its certificate.
         peer: Identity,
-        /// The protocol that it asked for.
+        /// The protocol that the peer requested.
         alpn: &'static str,
     },
-    /// An ALPN nobody configured; TLS refuses it before we see it.
+    /// The protocol is unknown. TLS normally refuses such a connection during the handshake.
     #[error("the peer negotiated an unknown protocol (ALPN)")]
     Alpn,
 }
 
 impl Endpoint {
-    /// Opens the socket and accepts connections of `alpns`; without any it only dials. Must be called in a tokio
-    /// runtime, which then drives the socket and every connection, dialled ones too, wherever
-    /// [`Endpoint::connect`] is called.
+    /// Opens the socket and accepts connections for `alpns`. If `alpns` is empty, the endpoint only dials. The current
+    /// tokio runtime drives the socket and all connections, wherever [`Endpoint::connect`] is called.
     pub fn bind(address: SocketAddr, certificates: &Certificates, alpns: &[Alpn]) -> Result<Self, BindError> {
         Self::bind_for_raft(address, certificates, alpns, Handle::current())
     }
@@ -240,13 +239,13 @@ impl Endpoint {
         })))
     }
 
-    /// Why a handshake has failed for a certificate just now, at either end.
+    /// Returns the reason if a certificate has recently caused a handshake to fail, at either end.
     pub fn refusal(&self) -> Option<String> {
         let refusal = self.0.strangers.refusal.lock().clone();
         refusal.filter(|(at, _)| at.elapsed() < REFUSAL_TOLD_FOR).map(|(_, why)| why)
     }
 
-    /// Shows and trusts these from the next connection on, dialled or accepted; open ones go on.
+    /// Uses these certificates and CAs for new connections in both directions. Open connections are not affected.
     pub fn renew(&self, certificates: &Certificates) -> Result<(), BindError> {
         let roots = Arc::new(setup::roots(certificates)?);
         let dialling = Dialling::new(certificates, &roots)?;
@@ -255,12 +254,12 @@ impl Endpoint {
         Ok(())
     }
 
-    /// The CAs that it trusts now.
+    /// Returns the CAs that the endpoint currently trusts.
     pub fn authorities(&self) -> Vec<Authority> {
         self.0.dialling.load().authorities.clone()
     }
 
-    /// Where it listens.
+    /// Returns the address of the socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.quic.local_addr()
     }
@@ -309,7 +308,7 @@ impl Endpoint {
         Ok(quic)
     }
 
-    /// In TLS 1.3 who dials is through before the other end has looked at its certificate.
+    /// Watches for a late refusal. In TLS 1.3, the client finishes before the server has verified its certificate.
     fn hear_refusal(&self, address: SocketAddr, quic: quinn::Connection) {
         let strangers = Arc::clone(&self.0.strangers);
         // Health: waits for one event and cannot fail.
@@ -320,13 +319,12 @@ impl Endpoint {
         });
     }
 
-    /// The next connection a peer opened, authenticated; `None` once the endpoint is closed. Several tasks may
-    /// wait; each connection goes to one.
+    /// Returns the next authenticated inbound connection, or `None` after the close. Each goes to one waiting task.
     pub async fn accept(&self) -> Option<Connection> {
         self.0.accepted.lock().await.recv().await
     }
 
-    /// Closes every connection and waits, bounded, until the peers were told.
+    /// Closes all connections, and waits up to `CLOSE_TIMEOUT` for the peers to be notified.
     pub async fn close(&self) {
         self.0.quic.close(close::DONE, b"shutting down");
         if timeout(CLOSE_TIMEOUT, self.0.quic.wait_idle()).await.is_err() {
@@ -350,7 +348,7 @@ impl Dialling {
 }
 
 impl Strangers {
-    /// What the end of a handshake means; at warn where only an operator helps.
+    /// Describes why a handshake failed, and logs a warning if the failure needs an operator.
     fn explain(&self, remote: SocketAddr, reason: &ConnectionError) -> String {
         let Some(alert) = Alert::of(reason) else { return reason.to_string() };
         let why = alert.words.as_str();
@@ -415,7 +413,7 @@ impl Strangers {
 }
 
 impl Alert {
-    /// TLS says so at one end, and tells the other.
+    /// Extracts the alert from a connection error, whichever end raised it.
     fn of(reason: &ConnectionError) -> Option<Self> {
         let (code, is_theirs, words) = match reason {
             ConnectionError::TransportError(error) => (error.code, false, error.reason.clone()),
@@ -424,7 +422,7 @@ impl Alert {
             }
             _ => return None,
         };
-        // An alert is the lowest byte [RFC 9001, 4.8].
+        // The alert is the lowest byte of the error code [RFC 9001, 4.8].
         let alert = u64::from(code).to_be_bytes()[7];
         (code == TransportErrorCode::crypto(alert)).then(|| Self {
             description: alert.into(),
@@ -443,7 +441,7 @@ impl Alert {
                 | AlertDescription::CertificateUnknown
                 | AlertDescription::UnknownCA
                 | AlertDescription::AccessDenied
-                // Signed by a CA of the same name with another key.
+                // The certificate was signed by a CA with the same name but another key.
                 | AlertDescription::DecryptError
                 | AlertDescription::CertificateRequired
         )
@@ -464,7 +462,7 @@ fn dialled(address: &str, quic: quinn::Connection) -> Result<Connection, Connect
     }
 }
 
-/// Ends with the endpoint. Never waits for a handshake, so that a slow or hostile peer holds up nobody.
+/// Runs until the endpoint closes. It never waits for a handshake, so a slow or hostile peer delays no other.
 async fn accept_loop(
     endpoint: quinn::Endpoint,
     accepted: mpsc::Sender<Connection>,
@@ -481,7 +479,7 @@ async fn accept_loop(
             incoming.refuse();
             continue;
         };
-        // Half full may be a flood with forged addresses: from here on a round trip must prove them.
+        // This many handshakes may be a flood from forged addresses, so require address validation with a Retry.
         if permits.available_permits() < HANDSHAKES_MAX / 2 && incoming.may_retry() {
             // Fails only where `may_retry` is false.
             let _ = incoming.retry();
@@ -504,7 +502,7 @@ async fn handshake(
     let quic = match timeout(HANDSHAKE_TIMEOUT, connecting).await {
         Ok(Ok(quic)) => quic,
         Ok(Err(reason)) => {
-            // Not inside the line below, which is not looked at unless somebody reads it.
+            // `explain` has side effects, and `debug!` evaluates its arguments only if its level is enabled.
             let reason = strangers.explain(remote, &reason);
             return debug!(%remote, reason, "QUIC handshake failed");
         }
@@ -516,7 +514,7 @@ async fn handshake(
                 // This fails only if the connection has ended.
                 drop(move_to.send(raft));
             }
-            // The error is the connection itself: nobody accepts any more.
+            // This fails only if the endpoint has been dropped.
             drop(accepted.send(Connection { alpn, level, peer, quic }).await);
         }
         Err(reason) => {
@@ -535,7 +533,7 @@ fn admitted(quic: &quinn::Connection) -> Result<(Alpn, Level, Identity), PeerErr
     Ok((alpn, level, peer))
 }
 
-/// What a connection was made for, and with whom.
+/// Returns the negotiated protocol and level, and the peer's identity.
 fn spoken(quic: &quinn::Connection) -> Result<(Alpn, Level, Identity), PeerError> {
     let data = quic.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
     let name = data.and_then(|data| data.protocol).ok_or(PeerError::Alpn)?;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderValue, header::RETRY_AFTER};
 use jiff::{Timestamp, fmt::rfc2822};
 
-/// A receiver that wants to be left alone for longer is asked after this all the same.
+/// The default limit of the delay. A longer `Retry-After` is shortened to this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// How long the server asks to be left alone.
+/// Returns the delay that the server requests before a retry, at most one hour.
 pub fn of(headers: &HeaderMap) -> Option<Duration> {
     up_to(headers, RETRY_AFTER_MAX)
 }
@@ -18,14 +18,14 @@ pub fn up_to(headers: &HeaderMap, max: Duration) -> Option<Duration> {
     retry_after(headers.get(RETRY_AFTER)?, Timestamp::now(), max)
 }
 
-/// What `Retry-After` says, seconds or a date, at most `max`. One that says neither is as none.
+/// Parses seconds or a date into a delay of at most `max`. Returns `None` for any other value.
 fn retry_after(value: &HeaderValue, now: Timestamp, max: Duration) -> Option<Duration> {
     let text = value.to_str().ok()?.trim();
     let pause = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         Duration::from_secs(text.parse().unwrap_or(u64::MAX))
     } else {
         let at = rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-        // A date that is over: now.
+        // A date in the past means no delay.
         Duration::try_from(at.duration_since(now)).unwrap_or_default()
     };
     Some(pause.min(max))

@@ -25,23 +25,23 @@ use tracing::debug;
 
 use crate::{alpn::Alpn, certs::Certificates, error::BindError, provider};
 
-/// First packets kept while their handshakes wait for the accept loop, which never waits itself.
+/// The most connection attempts that quinn queues for the accept loop, which never blocks.
 const INCOMING_MAX: usize = 512;
-/// Measured: 25 % more throughput on loopback and no loss. The kernel may give less.
+/// This size gave 25 % more throughput on loopback, and no loss. The kernel may grant less.
 const SOCKET_BUFFER_LEN: usize = 4 * 1024 * 1024;
-/// The link uses six streams, Raft two and its snapshots; the rest is room.
+/// The limit per stream type. A link has six bidirectional streams, and Raft has two plus its snapshots.
 const STREAMS_MAX: u32 = 32;
-/// Silence after which a connection is lost. quinn sends no keep-alives by itself, so each interval is a quarter.
-/// Raft notices sooner than the link: its calls time out one by one until it dials again.
+/// The idle timeouts. quinn sends no keep-alives by default, so they are enabled at a quarter of the timeout. Raft's
+/// timeout is shorter than the link's, because its calls time out one by one until it dials again.
 const RAFT_IDLE_MAX: Duration = Duration::from_secs(3);
 const LINK_IDLE_MAX: Duration = Duration::from_secs(10);
-/// Until it is measured. quinn assumes 333 ms and repeats a lost first packet after three times that; members that
-/// restart are dialled while they are down, and wanted back sooner.
+/// The RTT estimate before the first sample. quinn assumes 333 ms and resends a lost first packet after three times
+/// that, which is too slow for a restarting member that was dialled while it was down.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
 /// The largest UDP payload that path MTU discovery tries, for networks with jumbo frames. quinn passes ten datagrams to
 /// the kernel at once, which refuses more than 65,507 bytes.
 pub(crate) const DATAGRAM_LEN_MAX: u16 = 6_500;
-/// The limit of RFC 9002, 7.2. quinn's default holds only one large datagram, whose acknowledgement the peer would delay.
+/// The limit of RFC 9002, 7.2. quinn's default window fits only one large datagram, whose ACK the peer would delay.
 const INITIAL_WINDOW: u64 = 14_720;
 
 pub(crate) fn roots(certificates: &Certificates) -> Result<RootCertStore, rustls::Error> {
@@ -56,7 +56,7 @@ fn verifier(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, B
     Ok(WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider()).build()?)
 }
 
-/// Whether a node that trusts the same CAs takes them now.
+/// Checks that a node that trusts the same CAs would accept these certificates now.
 pub(crate) fn verify(certificates: &Certificates) -> Result<(), BindError> {
     let verifier = verifier(&Arc::new(roots(certificates)?))?;
     let (own, chain) = certificates.chain.split_first().ok_or(BindError::NotANode)?;
@@ -64,7 +64,7 @@ pub(crate) fn verify(certificates: &Certificates) -> Result<(), BindError> {
     Ok(())
 }
 
-/// `None` where nothing is accepted.
+/// Returns `None` if `alpns` is empty, so that the endpoint accepts no connections.
 pub(crate) fn server_config(
     certificates: &Certificates,
     roots: &Arc<RootCertStore>,
@@ -79,12 +79,12 @@ pub(crate) fn server_config(
         .with_client_cert_verifier(verifier)
         .with_single_cert(certificates.chain.clone(), certificates.key.clone_key())?;
     tls.alpn_protocols = alpns.iter().flat_map(|alpn| alpn.names()).collect();
-    // Every connection proves its certificate anew: an expired one must not live on in tickets. No 0-RTT: its
-    // data can be replayed.
+    // No session tickets: every connection verifies the certificate, so an expired one cannot be resumed. This also
+    // rules out 0-RTT data, which can be replayed.
     tls.send_tls13_tickets = 0;
     let crypto = QuicServerConfig::try_from(tls).map_err(|e| rustls::Error::General(e.to_string()))?;
     let mut config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
-    // The dialler's idle time decides, being the shorter one.
+    // QUIC uses the shorter of both ends' idle timeouts, so the client's setting decides.
     config.transport_config(Arc::new(transport_config(LINK_IDLE_MAX))).max_incoming(INCOMING_MAX);
     Ok(Some(config))
 }
@@ -110,8 +110,8 @@ pub(crate) fn client_config(
     Ok(config)
 }
 
-/// Flow control windows stay at quinn's defaults: larger ones measured slower. Segmentation offload is on by default, and is
-/// worth a factor of 2.6.
+/// Flow control windows stay at quinn's defaults, because larger ones measured slower. Segmentation offload is on by
+/// default, and improves throughput by a factor of 2.6.
 fn transport_config(idle_max: Duration) -> quinn::TransportConfig {
     let mut discovery = quinn::MtuDiscoveryConfig::default();
     discovery.upper_bound(DATAGRAM_LEN_MAX);
@@ -131,8 +131,7 @@ fn transport_config(idle_max: Duration) -> quinn::TransportConfig {
     config
 }
 
-/// The reset key is the same after a restart (it comes from the private key), so peers of the old process learn
-/// within a round trip that it is over, instead of waiting for silence. The first restart after a renewal has another.
+/// Derives the stateless reset key from the private key, so that peers notice a restart within one round trip.
 pub(crate) fn endpoint_config(certificates: &Certificates) -> quinn::EndpointConfig {
     let seed = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, certificates.key.secret_der());
     let secret = ring::hmac::sign(&seed, b"carillon stateless reset");
@@ -143,8 +142,8 @@ pub(crate) fn endpoint_config(certificates: &Certificates) -> quinn::EndpointCon
     config
 }
 
-/// quinn's own generator marks its ids with a key of the process and drops unknown ones silently: after a restart
-/// peers would get no reset.
+/// Generates random connection ids. quinn's default generator authenticates its ids with a per-process key and silently
+/// drops unknown ones, so peers would get no stateless reset after a restart.
 #[derive(Debug)]
 struct RandomConnectionIds(StdRng);
 
@@ -168,7 +167,7 @@ pub(crate) fn udp_socket(address: SocketAddr) -> io::Result<UdpSocket> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // The kernel caps these (net.core.rmem_max, wmem_max) without an error; less only costs throughput.
+    // The kernel silently caps these (`net.core.rmem_max`, `wmem_max`). Smaller buffers only cost throughput.
     socket.set_recv_buffer_size(SOCKET_BUFFER_LEN)?;
     socket.set_send_buffer_size(SOCKET_BUFFER_LEN)?;
     if let Ok(len) = socket.recv_buffer_size()

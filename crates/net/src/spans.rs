@@ -8,9 +8,9 @@ use std::{sync::OnceLock, time::SystemTime};
 use cluster_proto::trace::TraceContext;
 use tokio::sync::mpsc;
 
-/// Spans by what became of them. Label: `outcome` (`sent`, `queue-full`, `failed`).
+/// Counts spans by outcome. Label: `outcome` (`sent`, `queue-full`, `failed`).
 pub const SPANS_TOTAL: &str = "carillon_trace_spans_total";
-/// Spans that wait to be sent.
+/// The capacity of the queue to the exporter.
 const QUEUE_LEN_MAX: usize = 8_192;
 
 static TRACER: OnceLock<Tracer> = OnceLock::new();
@@ -21,60 +21,60 @@ struct Tracer {
     dropped: metrics::Counter,
 }
 
-/// From now on this process makes spans, and begins a trace for the fraction `sample` of what comes without one. `None`: it
-/// does already.
+/// Enables spans, and returns the exporter's queue, or `None` if spans are already enabled. `sample` is the fraction of
+/// operations without a trace context that start a new trace.
 pub fn switch_on(sample: f64) -> Option<mpsc::Receiver<Span>> {
     let (queue, ended) = mpsc::channel(QUEUE_LEN_MAX);
     let dropped = metrics::counter!(SPANS_TOTAL, "outcome" => "queue-full");
     TRACER.set(Tracer { sample, queue, dropped }).ok().map(|()| ended)
 }
 
-/// Whether this process makes spans.
+/// Returns whether spans are enabled.
 #[inline]
 pub fn are_on() -> bool {
     TRACER.get().is_some()
 }
 
-/// Something that took time.
+/// A timed operation within a trace.
 #[derive(Debug)]
 pub struct Span {
     /// The name of the operation.
     pub name: &'static str,
-    /// It answers a call from outside.
+    /// Whether the span serves an inbound call.
     pub is_call: bool,
-    /// Itself, as the parent of others.
+    /// The span's own context, which is the parent of its children.
     pub context: TraceContext,
-    /// Absent: the trace begins with it.
+    /// The id of the parent span, or `None` for a root span.
     pub parent: Option<u64>,
-    /// By the clock of this machine.
+    /// The start time, by this machine's clock.
     pub start: SystemTime,
-    /// The same.
+    /// The end time, by this machine's clock.
     pub end: SystemTime,
-    /// What else is known of it.
+    /// The attributes, as names and values.
     pub attributes: Vec<(&'static str, Value)>,
-    /// Why it failed.
+    /// The error message, if the operation failed.
     pub error: Option<String>,
 }
 
-/// Of an attribute.
+/// The value of an attribute.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Value {
     /// A count or an id.
     Number(u64),
     /// A name.
     Text(String),
-    /// Whether something is so.
+    /// A boolean.
     Flag(bool),
 }
 
 impl Span {
-    /// Begins a trace, if chance picks it.
+    /// Starts a new trace, if sampling selects it.
     pub fn root(name: &'static str) -> Option<Self> {
         let is_picked = TRACER.get()?.sample > rand::random();
         is_picked.then(|| Self::new(name, rand::random::<u128>().max(1), None))
     }
 
-    /// Begins a span, if its trace is recorded.
+    /// Starts a child span, if the parent's trace is sampled and spans are enabled.
     pub fn below(parent: TraceContext, name: &'static str) -> Option<Self> {
         (parent.sampled && are_on()).then(|| Self::new(name, parent.trace, Some(parent.span)))
     }
@@ -94,25 +94,25 @@ impl Span {
         }
     }
 
-    /// With a count or an id.
+    /// Adds a numeric attribute.
     #[must_use]
     pub fn with(mut self, name: &'static str, number: u64) -> Self {
         self.attributes.push((name, Value::Number(number)));
         self
     }
 
-    /// It has lasted until now at least.
+    /// Moves the span's end to the current time.
     pub fn extend(&mut self) {
         self.end = SystemTime::now().max(self.start);
     }
 
-    /// It ends now.
+    /// Ends the span now, and queues it for the exporter.
     pub fn finish(mut self) {
         self.extend();
         self.send();
     }
 
-    /// It ended when it was last extended.
+    /// Queues the span for the exporter, without changing its end time.
     pub fn send(self) {
         if let Some(tracer) = TRACER.get()
             && tracer.queue.try_send(self).is_err()

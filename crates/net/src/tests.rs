@@ -51,7 +51,7 @@ fn bind(certificates: &Certificates) -> Endpoint {
     Endpoint::bind(any, certificates, &[Alpn::Raft, Alpn::Link]).expect("bind")
 }
 
-/// Two control nodes and the connection between them, at both ends.
+/// Returns two control nodes and both ends of a connection between them.
 async fn connected(authority: &Authority) -> (Endpoint, Endpoint, Connection, Connection) {
     let (server, client) = (authority.endpoint(1, Roles::CONTROL), authority.endpoint(2, Roles::BOTH));
     let dialled = client.connect(&address(&server), Alpn::Raft).await.expect("connect");
@@ -114,7 +114,7 @@ async fn a_server_of_another_cluster_is_not_believed() {
 async fn a_client_without_a_certificate_of_the_cluster_is_refused() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let server = ours.endpoint(1, Roles::BOTH);
-    // Trusts our CA, and shows what another one signed.
+    // The client trusts the server's CA, but presents a certificate from another CA.
     let mut mixed = theirs.certificates(2, Roles::BOTH);
     mixed.ca = ours.certificates(9, Roles::BOTH).ca;
     assert_refused(&bind(&mixed), &server, Alpn::Raft).await;
@@ -137,7 +137,7 @@ async fn an_edge_cannot_pose_as_a_control_node() {
     assert!(matches!(error, ConnectError::NotControl { .. }), "{error}");
 }
 
-/// In TLS 1.3 the client is through before the server has looked at its certificate: the refusal is a close.
+/// In TLS 1.3, the client finishes before the server verifies its certificate, so a refusal arrives as a close.
 async fn assert_refused(client: &Endpoint, server: &Endpoint, alpn: Alpn) {
     if let Ok(connection) = client.connect(&address(server), alpn).await {
         connection.quic.closed().await;
@@ -209,7 +209,7 @@ async fn a_receiver_cancelled_at_every_step_loses_nothing() {
                 Some(n) => received.push(n),
                 None => break,
             },
-            // Ready at once: whenever `recv` is pending, it is dropped.
+            // This branch completes almost at once, so a pending `recv` is cancelled.
             () = tokio::task::yield_now() => {}
         }
     }
@@ -238,14 +238,14 @@ async fn a_restarted_node_is_noticed_by_its_peers_before_the_idle_time_is_over()
     let _running = tokio::spawn(async move { relay.run().await });
     let client = authority.endpoint(2, Roles::BOTH);
     let dialled = client.connect(&at, Alpn::Link).await.expect("connect");
-    // A crash: the same certificate answers at the same address, and knows nothing of the connection.
+    // Simulate a restart: an endpoint with the same certificate and address that does not know the connection.
     reached.send(second_life.local_addr().expect("address")).expect("relay");
     let (mut send, _recv) = dialled.quic.open_bi().await.expect("open");
     send.write_all(b"anybody there?").await.expect("write");
     assert_eq!(dialled.quic.closed().await, quinn::ConnectionError::Reset);
 }
 
-/// A node whose certificate lies in files of its own, and is read again.
+/// A node that reloads its certificate from its own files.
 struct Renewing {
     endpoint: Endpoint,
     tls: LinkTls,
@@ -273,7 +273,7 @@ impl Renewing {
         self.tls.reload().map_err(|error| format!("{error:#}"))
     }
 
-    /// What both ends show each other on a new connection.
+    /// Opens a connection, and returns the certificates that the client and the server present.
     async fn shown(&self, server: &Self) -> [Vec<u8>; 2] {
         let dialled = self.endpoint.connect(&address(&server.endpoint), Alpn::Raft).await.expect("connect");
         let accepted = server.endpoint.accept().await.expect("accept");
@@ -293,7 +293,7 @@ impl Authority {
         certs::sign_node(self.0.path(), NodeId(node), Roles::BOTH, &[], until).expect("certificate")
     }
 
-    /// One that is over.
+    /// Signs a certificate that has already expired.
     fn expired(&self, node: u64) -> CertificatePaths {
         let until = SystemTime::now() - VALID;
         certs::sign_node(self.0.path(), NodeId(node), Roles::BOTH, &[], until).expect("certificate")
@@ -382,7 +382,7 @@ async fn an_authority_is_replaced_without_a_restart_by_way_of_both() {
     assert_refused(&old.endpoint(3, Roles::BOTH), &a.endpoint, Alpn::Raft).await;
 }
 
-/// What is logged by a test that runs on one thread.
+/// Captures the log of a single-threaded test.
 #[derive(Clone, Default)]
 struct Logged(Arc<Mutex<Vec<u8>>>);
 
@@ -410,7 +410,7 @@ async fn a_certificate_that_is_over_is_named_in_the_log_of_both_ends() {
     let _logging = tracing::subscriber::set_default(subscriber);
     let authority = Authority::new();
     for expired_dials in [true, false] {
-        // Others each time: what was told is not told again for a while.
+        // Each round needs new endpoints, because an endpoint does not repeat a warning for a while.
         let good = authority.endpoint(1, Roles::BOTH);
         let expired = bind(&Certificates::load(&authority.expired(2)).expect("load"));
         let (dials, answers) = if expired_dials { (&expired, &good) } else { (&good, &expired) };
@@ -435,7 +435,7 @@ async fn a_certificate_that_is_over_is_named_in_the_log_of_both_ends() {
     }
 }
 
-/// An address behind which the server can be exchanged.
+/// A UDP relay whose server can be replaced while its address stays the same.
 struct Relay {
     address: SocketAddr,
     front: UdpSocket,

@@ -48,52 +48,52 @@ pub use crate::{validity::Validity, wording::plain};
 
 /// When a certificate expires, Unix seconds. Labels: `listener` (`mqtt`, `api`, `link`, `http`), `file`.
 const EXPIRES: &str = "carillon_certificate_expires_timestamp";
-/// A certificate that ends within this time is worth a warning when it is read.
+/// Loading a certificate that expires within this time logs a warning.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 86_400);
 
-/// Certificates that are read again while the node runs.
+/// Certificates that can be reloaded while the node runs.
 pub trait Reload: fmt::Debug + Send + Sync {
-    /// Whose they are, in metrics and logs.
+    /// Returns the listener's name in metrics and logs.
     fn listener(&self) -> &'static str;
 
-    /// Reads everything again. What cannot be used changes nothing: the error says what and where.
+    /// Reloads all files. After an error, which names the file and the cause, the old certificates stay in use.
     fn reload(&self) -> anyhow::Result<()>;
 
-    /// What is shown now, whatever lies in the files.
+    /// Returns the validity of the certificates that are being served, which may differ from those in the files.
     fn in_use(&self) -> Vec<Validity> {
         Vec::new()
     }
 
-    /// The authorities of the cluster that are trusted now, where they are this one's to read.
+    /// Returns the validity of the cluster's trusted CAs, if this listener loads them.
     fn authorities(&self) -> Vec<Validity> {
         Vec::new()
     }
 
-    /// Returns what terminals are served, if this is their listener.
+    /// Returns the TLS configuration for terminals, if this listener serves them.
     fn for_terminals(&self) -> Option<Arc<Terminals>> {
         None
     }
 
-    /// What a terminal's handshake with this chain would come to. `None`: terminals are not asked for certificates here.
+    /// Checks a terminal's chain as a handshake would. Returns `None` if this listener requests no client certificates.
     fn check_terminal(&self, _chain: &[CertificateDer<'_>]) -> Option<Result<(), Failure>> {
         None
     }
 }
 
-/// What was read from files.
+/// A listener's TLS configuration, as loaded from its files.
 #[derive(Debug)]
 pub struct Loaded {
-    /// For new connections.
+    /// The configuration for new connections.
     pub config: ServerConfig,
-    /// The certificates in it.
+    /// The validity of each certificate in `config`.
     pub certificates: Vec<Validity>,
-    /// Present for the listeners of terminals.
+    /// The configuration for terminals, if the listener serves them.
     pub terminals: Option<Arc<Terminals>>,
 }
 
 type Load = dyn Fn() -> anyhow::Result<Loaded> + Send + Sync;
 
-/// The TLS of a listener, which may change while it listens: each connection takes what is current.
+/// Holds a listener's TLS configuration, which can be replaced while it listens. New connections use the current one.
 pub struct TlsSlot {
     listener: &'static str,
     current: ArcSwap<ServerConfig>,
@@ -105,8 +105,8 @@ pub struct TlsSlot {
 }
 
 impl TlsSlot {
-    /// Reads it for the first time; `listener` is its name in metrics and logs. An expired certificate is served all
-    /// the same, with a warning: clients decide.
+    /// Loads the initial configuration. `listener` is the name in metrics and logs. An expired certificate is served
+    /// with a warning, because it is for the clients to refuse it.
     pub fn new(
         listener: &'static str,
         load: impl Fn() -> anyhow::Result<Loaded> + Send + Sync + 'static,
@@ -126,17 +126,17 @@ impl TlsSlot {
         Ok(Arc::new(Self { listener, current, in_use, terminals, client_rules, load: Box::new(load) }))
     }
 
-    /// For a connection that begins now.
+    /// Returns the configuration for a new connection.
     pub fn current(&self) -> Arc<ServerConfig> {
         self.current.load_full()
     }
 
-    /// For a terminal's connection that begins now. Returns `None` after [`Self::refuse_terminals`].
+    /// Returns the configuration for a terminal's new connection, or `None` after [`Self::refuse_terminals`].
     pub fn terminals(&self) -> Option<Arc<Terminals>> {
         self.terminals.load_full()
     }
 
-    /// Reads everything again. What cannot be used changes nothing: the error says what and where.
+    /// Reloads all files. After an error, which names the file and the cause, the old configuration stays in use.
     pub fn reload(&self) -> anyhow::Result<()> {
         let loaded = (self.load)()?;
         let now_s = now_s();
@@ -194,25 +194,25 @@ pub(crate) fn tell(listener: &'static str, certificates: &[Validity], now_s: i64
 
 // ------------------------------------------------------------ terminals
 
-/// The certificates of the listeners for terminals, as files.
+/// The certificate files of the listeners for terminals.
 #[derive(Clone, Debug)]
 pub struct TerminalTls {
-    /// Shown to whoever asks for no name, or for one that nobody has: chain and key.
+    /// The chain and key for clients that send no server name, or one that no other certificate has.
     pub default: (PathBuf, PathBuf),
-    /// Shown to whoever asks for one of their names.
+    /// The chains and keys that are selected by server name (SNI).
     pub by_name: Vec<(PathBuf, PathBuf)>,
-    /// Terminals are asked for certificates.
+    /// The rules for client certificates, or `None` if none are requested.
     pub clients: Option<Clients>,
 }
 
-/// Which certificates terminals may show.
+/// The rules for the client certificates of terminals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clients {
-    /// Who signed them.
+    /// The trusted CAs.
     pub ca: CaSource,
-    /// Without one the handshake fails.
+    /// Whether a handshake without a client certificate fails.
     pub required: bool,
-    /// Certificates of X.509 version 1 are accepted too.
+    /// Whether X.509 version 1 certificates are accepted too.
     pub allow_v1: bool,
 }
 
@@ -233,7 +233,7 @@ impl TerminalTls {
         let default = certified(&self.default)?;
         let mut resolver =
             ByName { default: Arc::clone(&default), names: HashMap::new(), public: public.clone() };
-        // Its own names stay its own; it may have none (an address alone).
+        // The default certificate is added first, so it keeps its names. It may have none, only an IP address.
         resolver.add(names(&self.default.0, &default.cert).unwrap_or_default(), &default);
         for pair in &self.by_name {
             let certified = certified(pair)?;
@@ -252,11 +252,11 @@ fn verifier(clients: &Clients) -> anyhow::Result<Arc<ClientCheck>> {
     Ok(Arc::new(ClientCheck::new(roots, clients.required, clients.allow_v1)?))
 }
 
-/// The certificate for the name that a client asks for (SNI).
+/// Selects a certificate by the server name (SNI) that the client sends.
 #[derive(Debug)]
 struct ByName {
     default: Arc<CertifiedKey>,
-    /// In lower case; `*.example.org` stands for one label more.
+    /// The certificates by lower-case name. The `*` in `*.example.org` matches exactly one label.
     names: HashMap<String, Arc<CertifiedKey>>,
     public: PublicSlot,
 }
@@ -268,7 +268,7 @@ impl ResolvesServerCert for ByName {
 }
 
 impl ByName {
-    /// Of several certificates with one name, the first is shown.
+    /// Registers a certificate for `names`. If several certificates have a name, the first one keeps it.
     fn add(&mut self, names: Vec<String>, certified: &Arc<CertifiedKey>) {
         for name in names {
             self.names.entry(name).or_insert_with(|| Arc::clone(certified));
@@ -295,7 +295,7 @@ pub fn is_valid_for(chain: &[CertificateDer<'_>], host: &str) -> bool {
         .is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
 }
 
-/// The DNS names a certificate is for.
+/// Returns the DNS names of the first certificate, in lower case. Fails if it has none.
 fn names(file: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, CertsError> {
     let unusable = || CertsError::Pem { path: file.to_owned(), what: "certificate with DNS names" };
     let (_, certificate) =
@@ -313,14 +313,14 @@ fn names(file: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, Certs
     if names.is_empty() { Err(unusable()) } else { Ok(names) }
 }
 
-/// What counts of a client's certificate, which the handshake has verified.
+/// The relevant fields of a client certificate that the handshake has verified.
 #[derive(Clone, Debug)]
 pub struct ClientCertificate {
     pub common_name: Option<Box<str>>,
-    /// Unix seconds.
+    /// The start of the validity period, in Unix seconds.
     pub from_s: u64,
     pub until_s: u64,
-    /// What revocation lists know it by, and the authorities that were shown with it.
+    /// The revocation marks of the certificate and of the CA certificates that were presented with it.
     pub marks: Box<[u64]>,
 }
 
@@ -336,7 +336,7 @@ impl ClientCertificate {
         Some(Self { common_name, from_s, until_s, marks: [mark].into() })
     }
 
-    /// Of the first.
+    /// Reads the first certificate of `chain`, and adds the revocation marks of the others.
     pub fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let own = Self::of(chain.first()?)?;
         let above = chain[1..].iter().filter_map(Self::of).flat_map(|shown| shown.marks);
@@ -344,7 +344,7 @@ impl ClientCertificate {
     }
 }
 
-/// The value of a part of a name. Old tools write it as T61String, which OpenSSL reads as Latin-1, or as BMPString.
+/// Decodes a distinguished name's attribute. Old tools write T61String, which OpenSSL reads as Latin-1, or BMPString.
 pub fn attribute_text(attribute: &x509_parser::x509::AttributeTypeAndValue<'_>) -> Option<String> {
     use x509_parser::asn1_rs::Tag;
 
@@ -358,13 +358,13 @@ pub fn attribute_text(attribute: &x509_parser::x509::AttributeTypeAndValue<'_>) 
     }
 }
 
-/// As in [`cluster_proto::login::RevocationList::marks`], which are stored.
+/// Computes a mark of [`cluster_proto::login::RevocationList::marks`]. Marks are stored, so this must not change.
 pub fn revocation_mark(issuer: &str, serial: &[u8]) -> u64 {
     let digest = Sha256::new().chain_update(issuer).chain_update([0]).chain_update(serial).finalize();
     digest.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
-/// A TLS error as one of I/O.
+/// Wraps a TLS error in an I/O error.
 pub fn io_error(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }

@@ -10,19 +10,19 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::error::CertsError;
 
-/// How long a certificate is good.
+/// The validity period of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// Where it lies.
+    /// The file that contains the certificate.
     pub file: PathBuf,
-    /// Unix seconds.
+    /// The start of the period, in Unix seconds.
     pub from_s: i64,
-    /// Unix seconds.
+    /// The end of the period, in Unix seconds.
     pub until_s: i64,
 }
 
 impl Validity {
-    /// Of the first certificate of a chain.
+    /// Reads the validity period of the first certificate in `chain`.
     pub fn of(file: &Path, chain: &[CertificateDer<'_>]) -> Result<Self, CertsError> {
         let unusable = || CertsError::Pem { path: file.to_owned(), what: "certificate" };
         let (_, certificate) =
@@ -33,7 +33,7 @@ impl Validity {
         Ok(Self { file: file.to_owned(), from_s, until_s })
     }
 
-    /// Whether it is good now.
+    /// Checks that the certificate is valid now.
     pub fn check_now(&self) -> Result<(), CertsError> {
         self.check(now_s())
     }

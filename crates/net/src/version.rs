@@ -2,24 +2,23 @@
 
 use std::sync::OnceLock;
 
-/// The number of the version.
+/// The version number.
 pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Said once by the program when it starts. The library does not know it by itself, or every commit would compile it
-/// again.
+/// Records the commit. The binary calls this at startup, so that a new commit does not recompile this library.
 pub fn built_from(commit: Option<&'static str>) {
-    // Whoever says it again says the same.
+    // A repeated call passes the same commit.
     let _ = COMMIT.set(commit.unwrap_or_default());
 }
 
-/// The commit; empty where it is not known.
+/// Returns the commit, or an empty string if it is unknown.
 pub fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or_default()
 }
 
-/// What runs, as people and other nodes are told: `0.2.0 (0123456789ab)`, or the number alone.
+/// Returns the version as shown to people and other nodes: `0.2.0 (0123456789ab)`, or only the number.
 pub fn full() -> &'static str {
     static FULL: OnceLock<String> = OnceLock::new();
     FULL.get_or_init(|| match commit() {

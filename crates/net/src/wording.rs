@@ -16,7 +16,7 @@ const BEFORE_VALUE: [&str; 8] = [
 
 /// Formats an error and its causes as one line, separated by colons, with the values of rustls errors reworded.
 ///
-/// A cause that only repeats the text before it is left out. So is tonic's "transport error", if there is any other text.
+/// A cause that only repeats the text before it is left out. So is tonic's "transport error", unless it is alone.
 pub fn error_chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     let mut texts = vec![error.to_string()];
@@ -26,7 +26,7 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
     if texts.is_empty() { error.to_string() } else { plain(&texts.join(": ")) }
 }
 
-/// An error's text, with values such as `Other(OtherError(CaUsedAsEndEntity))` replaced by words.
+/// Returns an error's text with values such as `Other(OtherError(CaUsedAsEndEntity))` replaced by words.
 pub fn plain(text: &str) -> String {
     BEFORE_VALUE.iter().fold(text.to_owned(), |text, marker| {
         let mut parts = text.split(marker);
@@ -46,7 +46,7 @@ fn reword(text: &str) -> String {
     words(name.trim_end_matches("Context")) + rest
 }
 
-/// A name, and the brackets that follow it.
+/// Returns the length of the value at the start of `text`: a name, and any bracketed fields after it.
 fn value_len(text: &str) -> usize {
     let mut depth = 0_usize;
     for (at, letter) in text.char_indices() {

@@ -9,12 +9,12 @@ use crate::Network;
 /// A host name, or all names below a domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamePattern {
-    /// In lower case, and without a final dot.
+    /// The host name or domain, in lower case and without a final dot.
     name: String,
     is_domain: bool,
 }
 
-/// Names, or addresses.
+/// A pattern of host names, or a range of addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HostPattern {
     /// Matches a host by its name.

@@ -29,10 +29,10 @@ use crate::is_loopback_host;
 /// How long a connection waits for the route. An edge gets the cluster's settings just after it has linked.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// Begins the text of [`Error::Proxy`].
+/// The prefix of the message of [`Error::Proxy`].
 const PROXY_FAILED: &str = "the egress proxy ";
 
-/// `None` while the route is unknown.
+/// The route of the process, or `None` while it is unknown.
 static ROUTE: LazyLock<watch::Sender<Option<Arc<Route>>>> =
     LazyLock::new(|| watch::Sender::new(Some(Arc::default())));
 /// The number of changes of [`ROUTE`].
@@ -51,10 +51,10 @@ pub struct Route {
     pub proxy_resolves: Vec<NamePattern>,
 }
 
-/// Why there is no connection. The texts name no host, because the administrators of apps see them too.
+/// Why a connection could not be opened. The messages name no host, because the administrators of apps see them too.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// See [`hold`].
+    /// The route is not known yet. See [`hold`].
     #[error("this node has not received the cluster's settings yet, which may name an egress proxy")]
     UnknownRoute,
     /// The proxy failed, refused, or did not reach the server.

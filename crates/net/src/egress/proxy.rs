@@ -119,7 +119,7 @@ async fn request(
 impl FromStr for Proxy {
     type Err = String;
 
-    /// An error follows the name of the setting. It does not quote the text, which may contain a password.
+    /// An error is worded to follow the setting's name. It does not quote `text`, which may contain a password.
     fn from_str(text: &str) -> Result<Self, String> {
         if text.contains('@') {
             return Err(

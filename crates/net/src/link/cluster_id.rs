@@ -8,7 +8,7 @@ use crate::{
     frames::{accept_uni, open_uni},
 };
 
-/// Returns `None` if the node has no cluster, or is too old to be asked. The caller bounds the time.
+/// Requests the cluster id. Returns `None` if the node has no cluster or is too old. The caller bounds the time.
 pub async fn ask(connection: &Connection) -> Result<Option<ClusterId>> {
     if connection.level < Level::V0_3 {
         return Ok(None);
@@ -20,7 +20,7 @@ pub async fn ask(connection: &Connection) -> Result<Option<ClusterId>> {
     Ok(response.recv().await?.flatten())
 }
 
-/// Waits for the question and responds. An edge that opens a link never asks.
+/// Waits for a request for the cluster id, and responds. An edge that opens a link never sends this request.
 pub async fn serve(quic: &quinn::Connection, id: impl FnOnce() -> Option<ClusterId>) -> Result<()> {
     let header = accept_uni::<StreamHeader>(quic).await?.header;
     ensure!(

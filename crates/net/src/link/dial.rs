@@ -8,7 +8,7 @@ use cluster_proto::Level;
 use super::streams::{self, LinkStreams};
 use crate::{Endpoint, alpn::Alpn};
 
-/// How control nodes are reached.
+/// Opens links to control nodes.
 #[derive(Clone)]
 pub struct Dialler {
     endpoint: Endpoint,
@@ -25,8 +25,8 @@ struct Own {
 }
 
 impl Dialler {
-    /// At `address`, which is this node's own, `open` is called instead: see [`super::local`]. `reached` tells the level
-    /// of its tables, and `may_dial` whether another address can be one of its cluster.
+    /// For `address`, the node's own, `open` is called instead of dialling (see [`super::local`]). `reached` returns
+    /// the level of the node's tables, and `may_dial` whether another address can belong to its cluster.
     pub fn with_own(
         endpoint: Endpoint,
         address: String,
@@ -39,7 +39,7 @@ impl Dialler {
         Self { endpoint, own: Some(own) }
     }
 
-    /// Dials and opens every stream.
+    /// Connects to `address` and opens the link's streams.
     pub async fn open(&self, address: &str) -> Result<LinkStreams> {
         if let Some(own) = self.own.as_ref().filter(|own| own.address == address) {
             return Ok((own.open)());
@@ -51,7 +51,7 @@ impl Dialler {
         );
         // Health: reported as `Kind::Link`.
         let connection = self.endpoint.connect(address, Alpn::Link).await?;
-        // If it leads, then the cluster that this one was restored from: the first release cannot be fenced.
+        // Such a node can lead only the cluster that this one was restored from: the first release cannot be fenced.
         ensure!(
             self.own.as_ref().is_none_or(|own| connection.level >= (own.reached)()),
             "{address} runs release {}, which is too old for the level of this node's cluster",

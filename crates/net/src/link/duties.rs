@@ -20,29 +20,29 @@ use crate::{
     quic::close,
 };
 
-/// Control before data: a heartbeat must not wait behind a payload.
+/// The control stream is sent first, because a heartbeat must not wait behind a payload.
 const CONTROL_PRIORITY: i32 = 10;
 
-/// One conversation with an edge.
+/// Both directions of one duty, seen from the leader.
 #[derive(Debug)]
 pub struct Duty<Said, Answer> {
     pub from_edge: Source<Said>,
     pub to_edge: Sink<Answer>,
 }
 
-/// Makes [`Duties`] of a line for each: its name, its [`StreamHeader`], what the edge says and what the leader answers.
+/// Defines [`Duties`]. Each line has a duty's name, its [`StreamHeader`], and the frame types of edge and leader.
 macro_rules! duties {
     ($($duty:ident: $header:ident, $said:ty => $answer:ty;)*) => {
-        /// An edge, as its leader reaches it.
+        /// The leader's end of a link.
         #[derive(Debug)]
         pub struct Duties {
             $(pub $duty: Duty<$said, $answer>,)*
-            /// The one duty without answers, and the one stream that the leader opens.
+            /// The only unidirectional duty, and the only one whose stream the leader opens.
             pub deliver: Sink<Deliver>,
         }
 
         impl Duties {
-            /// At the leader: the streams that an edge opens.
+            /// On the leader, accepts the streams that the edge opens, and opens the deliver stream.
             pub async fn accept(quic: &quinn::Connection) -> Result<Self> {
                 Ok(Self {
                     $($duty: accept(quic, StreamHeader::$header).await?,)*
@@ -50,7 +50,7 @@ macro_rules! duties {
                 })
             }
 
-            /// At the edge: opens those streams. The tasks carry frames between them and the queues.
+            /// On the edge, opens the streams. The returned tasks move frames between the streams and the queues.
             pub(super) async fn extend(self, mut over: Extension) -> Result<JoinSet<()>> {
                 $(over.open(StreamHeader::$header, self.$duty).await?;)*
                 over.accept_deliver(self.deliver);
@@ -60,8 +60,8 @@ macro_rules! duties {
     };
 }
 
-// In the order in which the edge opens their streams, all before it says Hello. The leader waits for each, so a new one must
-// depend on the level of the link.
+// The edge opens the streams in this order, all before it sends `Hello`. The leader waits for each of them, so a new
+// duty must depend on the link's level.
 duties! {
     control: Control, EdgeControl => LeaderControl;
     session: Session, SessionRequest => SessionReply;
@@ -93,10 +93,10 @@ fn sink<T: Serialize>(header: StreamHeader, sender: FrameSender<T>) -> Sink<T> {
     Sink::Stream(sender)
 }
 
-/// The QUIC connection of an edge whose leader is elsewhere.
+/// Connects an edge's queues to a remote leader over QUIC.
 pub(super) struct Extension {
     pub(super) quic: quinn::Connection,
-    /// The hub's queue for control frames, and that for all others: a stream's end is told behind its frames.
+    /// The hub's queue for control frames; `frames` takes the others. A stream's end is queued behind its frames.
     pub(super) heard: mpsc::Sender<FromLeader>,
     pub(super) frames: mpsc::Sender<FromLeader>,
     pub(super) tasks: JoinSet<()>,
@@ -136,7 +136,7 @@ impl Extension {
     }
 }
 
-/// Any stream that ends, ends the link.
+/// Runs `duty`, and then tells the hub that the link is closed: the end of any stream ends the link.
 async fn until_closed(
     quic: quinn::Connection,
     frames: mpsc::Sender<FromLeader>,
@@ -154,6 +154,6 @@ async fn until_closed(
             format!("{error:#}")
         }
     };
-    // Without a receiver the link is gone already.
+    // This fails only if the link has already been dropped.
     let _ = frames.send(FromLeader::Closed(reason)).await;
 }

@@ -7,10 +7,10 @@ use tokio::sync::mpsc;
 
 use crate::{FrameError, FrameReceiver, FrameSender};
 
-/// Frames written between two flushes.
+/// The most frames that are written between two flushes.
 const FRAMES_PER_FLUSH: usize = 512;
 
-/// A frame of the leader.
+/// A frame from the leader.
 #[derive(Debug)]
 pub enum FromLeader {
     Control(LeaderControl),
@@ -19,7 +19,7 @@ pub enum FromLeader {
     Committed(Committed),
     Payload(Payload),
     Transient(Transient),
-    /// The link is of no use any more; the last frame.
+    /// The link has ended, for the given reason.
     Closed(String),
 }
 
@@ -28,12 +28,12 @@ pub enum FromLeader {
 pub enum Source<T> {
     Stream(FrameReceiver<T>),
     Queue(mpsc::Receiver<T>),
-    /// Bounded by what feeds it.
+    /// A channel that its producers keep bounded.
     Unbounded(mpsc::UnboundedReceiver<T>),
 }
 
 impl<T: DeserializeOwned> Source<T> {
-    /// The next frame; `None` at the end.
+    /// Returns the next frame, or `None` at the end.
     pub async fn recv(&mut self) -> Result<Option<T>, FrameError> {
         match self {
             Self::Stream(stream) => stream.recv().await,
@@ -42,7 +42,7 @@ impl<T: DeserializeOwned> Source<T> {
         }
     }
 
-    /// The next frame, if it has arrived.
+    /// Returns the next frame if it has already arrived.
     pub fn try_recv(&mut self) -> Result<Option<T>, FrameError> {
         match self {
             Self::Stream(stream) => stream.try_recv(),
@@ -62,7 +62,7 @@ pub enum Sink<T> {
 }
 
 impl<T: Serialize> Sink<T> {
-    /// Waits for room. A stream keeps the frame until it is flushed or finished.
+    /// Queues a frame, waiting for room. A stream buffers the frame until it is flushed or finished.
     pub async fn feed(&mut self, frame: T) -> Result<()> {
         let is_taken = match self {
             Self::Stream(stream) => return Ok(stream.feed(&frame).await?),
@@ -76,13 +76,13 @@ impl<T: Serialize> Sink<T> {
         if let Self::Stream(stream) = self { stream.flush().await } else { Ok(()) }
     }
 
-    /// Nothing follows.
+    /// Flushes and ends a stream. Does nothing for a queue.
     pub async fn finish(&mut self) -> Result<(), FrameError> {
         if let Self::Stream(stream) = self { stream.finish().await } else { Ok(()) }
     }
 }
 
-/// Passes frames on through `map` until `source` ends.
+/// Forwards frames through `map` to `sink` until `source` ends.
 pub async fn carry<A: DeserializeOwned, B: Serialize>(
     source: Source<A>,
     sink: &mut Sink<B>,
@@ -93,8 +93,8 @@ pub async fn carry<A: DeserializeOwned, B: Serialize>(
 
 /// Like [`carry`], but omits the frames for which `map` returns `None`.
 ///
-/// Whatever waits goes out in one flush, so many small frames make one packet. For each packet QUIC searches through all
-/// writes that are not acknowledged, and an edge that died is still told thousands of things.
+/// Waiting frames are flushed together, so that many small frames share a packet. For each packet, QUIC searches all
+/// unacknowledged writes, and thousands of frames may still be sent to an edge that has died.
 pub async fn carry_some<A: DeserializeOwned, B: Serialize>(
     mut source: Source<A>,
     sink: &mut Sink<B>,

@@ -14,36 +14,36 @@ use super::{
 };
 use crate::{Connection, quic::close};
 
-/// Control frames read and not handled. When full, their reader waits.
+/// The capacity of the queue of received control frames. When it is full, the reader waits.
 const CONTROL_MAX: usize = 256;
-/// Frames read and not handled, for all other duties but deliveries. When full, readers wait, and in the end the leader.
+/// The capacity of the queue of all other frames except deliveries. When it is full, the readers block the leader.
 const FRAMES_MAX: usize = 4_096;
-/// Deliveries read and not handled. When full, the deliver stream waits, and the other duties go on.
+/// The capacity of the queue of received deliveries. When it is full, only the deliver stream waits.
 const DELIVERS_MAX: usize = 1_024;
-/// QoS 0 messages on their way out. When full they are dropped and counted.
+/// The capacity of the queue of outgoing QoS 0 messages. When it is full, messages are dropped and counted.
 const TRANSIENT_MAX: usize = 4_096;
 
-/// An open link. Dropping it closes it.
+/// An open link. Dropping it closes the link.
 #[derive(Debug)]
 pub struct LinkStreams {
-    /// What the link speaks.
+    /// The protocol level of the link.
     pub level: Level,
-    /// `None`: the leader is in this process, and sees its ends close.
+    /// The connection, or `None` if the leader is in this process, where it notices that the channels close.
     quic: Option<quinn::Connection>,
-    // Unbounded channels, bounded by what feeds them: heartbeats and a Resume; one request per terminal; the lanes,
-    // which keep everything until it is answered anyway; one fetch per payload that deliveries wait for.
+    // The producers bound these channels: `control` carries heartbeats and a `Resume`, `session` one request per
+    // terminal, and `fetch` one request per awaited payload. The lanes keep every command until its response anyway.
     pub control: mpsc::UnboundedSender<EdgeControl>,
     pub session: mpsc::UnboundedSender<SessionRequest>,
     pub publish: mpsc::UnboundedSender<Publish>,
     pub receipts: mpsc::UnboundedSender<Receipts>,
     pub fetch: mpsc::UnboundedSender<Fetch>,
     pub transient: mpsc::Sender<Transient>,
-    /// Control frames, to be handled first: answers to heartbeats are of no use late.
+    /// Control frames from the leader. Handle them first, because a late heartbeat response is useless.
     pub heard: mpsc::Receiver<FromLeader>,
-    /// All others.
+    /// The leader's other frames, except deliveries.
     pub frames: mpsc::Receiver<FromLeader>,
     pub delivers: mpsc::Receiver<Deliver>,
-    /// Aborted with the link.
+    /// The tasks that serve the streams. Dropping the link aborts them.
     _tasks: JoinSet<()>,
 }
 
@@ -55,13 +55,13 @@ impl Drop for LinkStreams {
     }
 }
 
-/// A link within this process: both ends, and where the edge is told [`FromLeader::Closed`].
+/// Creates a link within this process. Returns both ends, and a sender for the edge's [`FromLeader::Closed`].
 pub fn local() -> (LinkStreams, Duties, mpsc::Sender<FromLeader>) {
     let (streams, duties, [heard, _]) = queues();
     (streams, duties, heard)
 }
 
-/// A link over a QUIC connection that the edge has dialled.
+/// Opens a link over a QUIC connection that the edge has dialled.
 pub(super) async fn over(Connection { level, quic, .. }: Connection) -> Result<LinkStreams> {
     let (mut streams, duties, [heard, frames]) = queues();
     (streams.level, streams.quic) = (level, Some(quic.clone()));
@@ -69,7 +69,7 @@ pub(super) async fn over(Connection { level, quic, .. }: Connection) -> Result<L
     Ok(streams)
 }
 
-/// Both ends, and the senders of [`LinkStreams::heard`] and [`LinkStreams::frames`].
+/// Returns both ends of a link, and the senders of [`LinkStreams::heard`] and [`LinkStreams::frames`].
 fn queues() -> (LinkStreams, Duties, [mpsc::Sender<FromLeader>; 2]) {
     let (to_heard, heard) = mpsc::channel(CONTROL_MAX);
     let (to_frames, frames) = mpsc::channel(FRAMES_MAX);

@@ -71,7 +71,7 @@ impl IdentityDir {
         request::encode(&read_or_create_key(&self.node().key)?)
     }
 
-    /// The same for the issuer's key. The request is also stored, for `carillon certs issuer`.
+    /// Returns a signing request for the issuer's key, and also stores it for `carillon certs issuer`.
     pub fn issuer_request(&self) -> Result<String, CertsError> {
         let request = request::encode(&read_or_create_key(&self.issuer_paths().key)?)?;
         write_public(&self.0.join("issuer.csr"), &request)?;

@@ -18,7 +18,7 @@ use super::{
 /// rustls counts the record's header as part of the fragment size.
 const RECORD_HEADER_LEN: usize = 5;
 
-/// What the listeners for terminals serve and check.
+/// The server certificates and client certificate checks of the listeners for terminals.
 #[derive(Clone, Debug)]
 pub struct Terminals {
     pub(super) config: Arc<ServerConfig>,
@@ -28,7 +28,7 @@ pub struct Terminals {
 }
 
 impl Terminals {
-    /// A connection for this client. It has to be given [`Hello::bytes_for_rustls`] first.
+    /// Creates the connection for this ClientHello. The caller must first feed it [`Hello::bytes_for_rustls`].
     pub fn accept(&self, hello: &Hello) -> Result<ServerConnection, Error> {
         let mut config = match hello.host_before_port() {
             Some(host) => Arc::new(self.config_with_hidden_name(host)?),
@@ -45,8 +45,7 @@ impl Terminals {
         self.names.public.get()
     }
 
-    /// Returns whether the certificate that is served for `host` has that host. One of X.509 version 1 has no list of
-    /// hosts, and counts as valid.
+    /// Returns whether the certificate served for `host` lists it. X.509 version 1 has no hosts, and counts as valid.
     pub fn is_valid_for(&self, host: &str) -> bool {
         let chain = &self.names.find(Some(host)).cert;
         chain.first().is_some_and(|first| ParsedCertificate::try_from(first).is_err())
@@ -75,7 +74,7 @@ impl Hello {
         self.host_before_port().is_some()
     }
 
-    /// What `reader` has received with this hello. A name that cannot be hidden stays, and rustls refuses it.
+    /// Returns the bytes of `reader`, with a `host:port` server name hidden. If hiding fails, rustls refuses the name.
     pub fn bytes_for_rustls(&self, reader: HelloReader) -> Vec<u8> {
         match self.host_before_port().and_then(|_| hidden_name::hide(&self.message)) {
             Some(hidden) => reader.into_received_with(&hidden),

@@ -14,7 +14,7 @@ use rustls::{
 use super::{ClientCheck, Clients, Failure, Terminals, TlsSlot};
 use crate::{pem::CaSource, provider};
 
-/// What the files gave, and the rules that replace theirs.
+/// The configuration that was loaded from files, and the client certificate rules that override it.
 #[derive(Debug)]
 pub(super) struct ClientRules {
     loaded: Option<Arc<Terminals>>,

@@ -24,12 +24,12 @@ use super::{
 };
 use crate::provider;
 
-/// 2048 to 8192 bits, as ring verifies them.
+/// The supported RSA modulus lengths in bytes: ring verifies 2048 to 8192 bits.
 const RSA_MODULUS_LEN: std::ops::RangeInclusive<usize> = 256..=1024;
 /// The first byte of a point that is not compressed.
 const UNCOMPRESSED: u8 = 4;
 
-/// Verifies client certificates against some CAs.
+/// Verifies client certificates against a set of CAs.
 #[derive(Debug)]
 pub struct ClientCheck {
     pub(super) roots: Arc<RootCertStore>,
@@ -40,7 +40,7 @@ pub struct ClientCheck {
 }
 
 impl ClientCheck {
-    /// `required`: a handshake without a certificate fails.
+    /// If `required` is true, a handshake without a certificate fails.
     pub fn new(roots: RootCertStore, required: bool, allow_v1: bool) -> Result<Self, VerifierBuilderError> {
         let roots = Arc::new(roots);
         let provider = provider();
@@ -49,13 +49,13 @@ impl ClientCheck {
         Ok(Self { roots, inner, algorithms, required, allow_v1 })
     }
 
-    /// All that a handshake checks, except that the client has the key. The client's own certificate comes first.
+    /// Makes all checks of a handshake, except that the client has the key. `chain` starts with the leaf certificate.
     pub fn check(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Failure> {
         let (own, intermediates) = chain.split_first().ok_or(Cause::NoCertificate)?;
         self.verify_client_cert(own, intermediates, now).map(drop).map_err(|error| Failure::of(&error, None))
     }
 
-    /// The part of the check that needs no CAs, with the default settings.
+    /// Makes the checks that need no CAs, with the default settings.
     pub fn check_without_authorities(certificate: &CertificateDer<'_>) -> Result<(), Failure> {
         Ok(check_form(certificate, false, &provider().signature_verification_algorithms)?)
     }
@@ -119,7 +119,7 @@ impl ClientCertVerifier for ClientCheck {
     }
 }
 
-/// Finds what would fail later with a less precise error, or only when the client proves its key.
+/// Rejects certificates that would fail later with a less precise error, or only when the client proves its key.
 fn check_form(der: &[u8], allow_v1: bool, algorithms: &WebPkiSupportedAlgorithms) -> Result<(), Cause> {
     let (_, certificate) = X509Certificate::from_der(der).map_err(|_| Cause::CertificateInvalid)?;
     match certificate.version() {

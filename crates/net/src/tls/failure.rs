@@ -116,7 +116,7 @@ impl Cause {
 
     fn of(error: &Error, hello: Option<&Hello>) -> Self {
         match error {
-            // rustls names the first thing that it misses, which for an old client is some extension.
+            // rustls reports only the first missing feature, which for an old client is some extension.
             Error::PeerIncompatible(why) => hello.and_then(Self::of_offer).unwrap_or(match why {
                 PeerIncompatible::NoCipherSuitesInCommon => Self::CipherSuite,
                 PeerIncompatible::NoKxGroupsInCommon | PeerIncompatible::NamedGroupsExtensionRequired => {
@@ -166,21 +166,21 @@ impl Cause {
 #[derive(Debug)]
 pub struct Failure {
     pub cause: Cause,
-    /// What the client offered, if it got that far.
+    /// The ClientHello, if one was received.
     pub hello: Option<Box<Hello>>,
-    /// For causes that cover many errors.
+    /// The rustls error message, for causes that cover many errors.
     detail: Option<String>,
 }
 
 impl Failure {
-    /// From an error of rustls.
+    /// Classifies a rustls error.
     pub fn of(error: &Error, hello: Option<Hello>) -> Self {
         let cause = Cause::of(error, hello.as_ref());
         let is_broad = matches!(cause, Cause::Protocol | Cause::ClientAlert | Cause::CertificateInvalid);
         Self { cause, hello: hello.map(Box::new), detail: is_broad.then(|| plain(&error.to_string())) }
     }
 
-    /// From an error of the socket, or one of rustls that [`super::io_error`] has wrapped.
+    /// Classifies a socket error, or a rustls error that [`super::io_error`] has wrapped.
     pub fn of_io(error: &io::Error, hello: Option<Hello>) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
             Some(error) => Self::of(error, hello),

@@ -12,9 +12,9 @@ const RECORD_HEADER_LEN: usize = 5;
 const RECORD_LEN_MAX: usize = 16 * 1024;
 /// The limit of rustls for a handshake message.
 const MESSAGE_LEN_MAX: usize = 0xFFFF;
-/// The message, with the headers of its records.
+/// The most bytes that are received for a ClientHello, including record headers.
 const RECEIVED_LEN_MAX: usize = 80 * 1024;
-/// Items of one list, and bytes of the server name, that a log line shows.
+/// The most items of a list, or bytes of the server name, that a log line shows.
 const SHOWN_MAX: usize = 64;
 
 pub(super) const SERVER_NAME: u16 = 0;
@@ -27,11 +27,11 @@ const SUPPORTED_VERSIONS: u16 = 43;
 /// Why the first bytes of a connection are not a ClientHello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoHello {
-    /// Another protocol.
+    /// The bytes belong to another protocol.
     NotTls,
-    /// A hello in the format of SSL 2.
+    /// The hello has the format of SSL 2.
     Ssl2,
-    /// Damaged or too long.
+    /// The hello is malformed or too long.
     Malformed,
 }
 
@@ -39,12 +39,12 @@ pub enum NoHello {
 #[derive(Debug, Default)]
 pub struct HelloReader {
     received: Vec<u8>,
-    /// How much of `received` is in whole records that were read.
+    /// The length of the complete records in `received` that have been parsed.
     consumed: usize,
     message: Vec<u8>,
 }
 
-/// What a client offers.
+/// The parameters that a client offers in its ClientHello.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello {
     /// The handshake message, without record headers.
@@ -58,7 +58,7 @@ pub struct Hello {
 }
 
 impl HelloReader {
-    /// Adds bytes from the client. `None`: more are needed.
+    /// Adds bytes from the client. Returns `None` until the ClientHello is complete.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Option<Hello>, NoHello> {
         self.received.extend_from_slice(bytes);
         loop {
@@ -96,12 +96,12 @@ impl HelloReader {
         self.received.is_empty()
     }
 
-    /// All that was received.
+    /// Returns all received bytes.
     pub(super) fn into_received(self) -> Vec<u8> {
         self.received
     }
 
-    /// All that was received, with `message` in place of the hello.
+    /// Returns all received bytes, with `message` in place of the ClientHello.
     pub(super) fn into_received_with(self, message: &[u8]) -> Vec<u8> {
         let mut records = Vec::new();
         for fragment in message.chunks(RECORD_LEN_MAX) {
@@ -115,7 +115,7 @@ impl HelloReader {
 }
 
 impl Hello {
-    /// Judging the contents of extensions is left to rustls.
+    /// Parses a ClientHello, and leaves the validation of extensions to rustls.
     fn parse(message: &[u8]) -> Option<Self> {
         let Parts { version, suites, extensions } = Parts::of(message)?;
         let message = message.to_vec();
@@ -147,12 +147,12 @@ impl Hello {
             self.fragment_len.into_iter().chain(len).filter(|len| *len < RECORD_LEN_MAX).min();
     }
 
-    /// The most plaintext in one record, if the client requests less than the standard allows.
+    /// Returns the most plaintext bytes per record, if the client requests less than the standard allows.
     pub fn fragment_len(&self) -> Option<usize> {
         self.fragment_len
     }
 
-    /// The host, if the server name is `host:port`, or an IPv6 address in brackets.
+    /// Returns the host if the server name is `host:port`, or an IPv6 address in brackets.
     pub(super) fn host_before_port(&self) -> Option<&str> {
         let name = std::str::from_utf8(self.server_name.as_ref()?).ok()?;
         if name.starts_with('[') && name.ends_with(']') {
@@ -164,7 +164,7 @@ impl Hello {
 }
 
 impl fmt::Display for Hello {
-    /// One line of bounded length.
+    /// Formats the offer as one line of bounded length.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_list(f, "versions", &self.versions, |code| {
             ["SSL 3.0", "TLS 1.0", "TLS 1.1", "TLS 1.2", "TLS 1.3"]
@@ -215,13 +215,13 @@ pub(super) struct Parts<'a> {
 
 pub(super) struct Extension<'a> {
     pub(super) kind: u16,
-    /// Of `kind`, within the message.
+    /// The offset of the extension's type within the message.
     pub(super) offset: usize,
     body: &'a [u8],
 }
 
 impl<'a> Parts<'a> {
-    /// Of the ClientHello that `messages` begins with.
+    /// Parses the ClientHello at the start of `messages`.
     pub(super) fn of(messages: &'a [u8]) -> Option<Self> {
         let mut body = Cursor(Cursor(messages.strip_prefix(&[CLIENT_HELLO])?).list(3)?);
         let len = 4 + body.0.len();
@@ -251,7 +251,7 @@ impl<'a> Cursor<'a> {
         Some(self.take(len)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
     }
 
-    /// Bytes that follow their length, which has `prefix_len` bytes.
+    /// Reads a vector whose length prefix has `prefix_len` bytes.
     fn list(&mut self, prefix_len: usize) -> Option<&'a [u8]> {
         let len = self.number(prefix_len)?;
         self.take(len)

@@ -1,9 +1,9 @@
 //! Serves clients that send `host:port` as the server name, which rustls refuses without an option to allow it.
 //!
 //! rustls is given the ClientHello with the type of that extension changed to a private one, which it ignores. The
-//! handshake authenticates the bytes that the client sent, so the type is changed back wherever the transcript is used: in
-//! its hash, and in the client's signature of TLS 1.2. If that were missed anywhere, the handshake would fail.
-//! Other connections use none of this.
+//! handshake authenticates the bytes that the client sent, so the type is changed back wherever the transcript is used:
+//! in its hash, and in the client's signature of TLS 1.2. If that were missed anywhere, the handshake would fail. Other
+//! connections use none of this.
 
 use std::{
     borrow::Cow,
@@ -24,16 +24,16 @@ use rustls::{
 
 use super::hello::{Parts, SERVER_NAME};
 
-/// In the range for private use.
+/// An extension type in the range for private use.
 const HIDDEN: u16 = 0xFF53;
 
-/// The ClientHello with its server name hidden. `None` if [`restore`] would not give back the same bytes.
+/// Returns the ClientHello with its server name hidden, or `None` if [`restore`] would not return the same bytes.
 pub(super) fn hide(hello: &[u8]) -> Option<Vec<u8>> {
     let hidden = retype(hello, SERVER_NAME, HIDDEN)?;
     (*restore(&hidden) == *hello).then_some(hidden)
 }
 
-/// Handshake messages as the client sent them.
+/// Returns the handshake messages as the client sent them.
 fn restore(messages: &[u8]) -> Cow<'_, [u8]> {
     retype(messages, HIDDEN, SERVER_NAME).map_or(Cow::Borrowed(messages), Cow::Owned)
 }
@@ -45,7 +45,7 @@ fn retype(messages: &[u8], from: u16, to: u16) -> Option<Vec<u8>> {
     Some(changed)
 }
 
-/// The usual algorithms, with hashes that see the restored ClientHello.
+/// Returns the usual provider, but with hashes that restore the ClientHello first.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = Arc::unwrap_or_clone(crate::provider());
@@ -55,7 +55,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::clone(&PROVIDER)
 }
 
-/// Leaks the suite, because rustls needs static ones. Called once for each.
+/// Leaks the new suite, because rustls needs a static reference. This is called once per suite.
 fn restoring_suite(suite: SupportedCipherSuite) -> SupportedCipherSuite {
     let common = |common: &CipherSuiteCommon| CipherSuiteCommon {
         hash_provider: Box::leak(Box::new(RestoringHash(common.hash_provider))),
@@ -112,7 +112,7 @@ impl Context for RestoringContext {
         self.0.finish()
     }
 
-    /// rustls adds whole messages.
+    /// This relies on rustls passing whole messages.
     fn update(&mut self, data: &[u8]) {
         self.0.update(&restore(data));
     }

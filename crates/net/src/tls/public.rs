@@ -21,9 +21,9 @@ pub const PUBLIC_FILE: &str = "acme";
 pub struct PublicChain {
     /// The names for which the certificate is served.
     pub names: Vec<String>,
-    /// The one of them that terminals are given instead of the edge's host.
+    /// The name in `names` that terminals are given instead of the edge's host.
     pub advertised: Option<String>,
-    /// Its dates.
+    /// The certificate's validity period.
     pub validity: Validity,
     pub(super) certified: Arc<CertifiedKey>,
 }
@@ -60,7 +60,7 @@ impl PublicSlot {
 
     /// Replaces the certificate for new connections.
     pub fn set(&self, chain: Option<PublicChain>) {
-        // A metric cannot be removed, so a certificate that is no longer served never expires.
+        // A metric cannot be removed, so the expiry of a certificate that is no longer served is set to infinity.
         let until_s = chain.as_ref().map_or(f64::INFINITY, |chain| chain.validity.until_s as f64);
         if self.current.swap(chain.map(Arc::new)).is_some() || until_s.is_finite() {
             gauge!(EXPIRES, "listener" => "mqtt", "file" => PUBLIC_FILE).set(until_s);
@@ -72,7 +72,7 @@ impl PublicSlot {
         self.current.load_full()
     }
 
-    /// `name` is in lower case.
+    /// Returns the certificate if it is served for `name`, which must be in lower case.
     pub(super) fn find(&self, name: &str) -> Option<Arc<CertifiedKey>> {
         let current = self.current.load();
         let chain = current.as_ref().filter(|chain| chain.names.iter().any(|own| own == name))?;

@@ -1,7 +1,7 @@
 //! Lets webpki verify a certificate of X.509 version 1, which it does not read.
 //!
-//! Such a certificate differs from one of version 3 without extensions only in lacking the version field. webpki gets a copy
-//! with that field, and makes all its usual checks. The issuer's signature is verified over the original bytes.
+//! Such a certificate differs from one of version 3 without extensions only in lacking the version field. webpki gets a
+//! copy with that field, and makes all its usual checks. The issuer's signature is verified over the original bytes.
 
 use rustls::{
     CertificateError, Error, OtherError, RootCertStore,
@@ -26,7 +26,7 @@ pub(super) struct Version1<'a> {
 }
 
 impl<'a> Version1<'a> {
-    /// `None` unless the certificate lacks the version field.
+    /// Returns `None` unless the certificate lacks the version field.
     pub(super) fn of(certificate: &'a [u8]) -> Option<Self> {
         let (body, after) = split_sequence(certificate)?;
         let (fields, signature) = split_sequence(body)?;
@@ -38,7 +38,7 @@ impl<'a> Version1<'a> {
         Some(Self { copy, copy_signed, signed: &body[..body.len() - signature.len()] })
     }
 
-    /// The same checks as for any other client certificate.
+    /// Makes the same checks as for any other client certificate.
     pub(super) fn verify(
         &self,
         roots: &RootCertStore,
@@ -86,7 +86,7 @@ impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     }
 }
 
-/// The contents of the SEQUENCE that `der` begins with, and what follows it.
+/// Returns the contents of the SEQUENCE at the start of `der`, and the bytes after it.
 pub(super) fn split_sequence(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, element) = Any::from_der(der).ok()?;
     (der.first() == Some(&SEQUENCE)).then_some((element.data, rest))
@@ -101,7 +101,7 @@ fn sequence(first: &[u8], second: &[u8]) -> Option<Vec<u8>> {
     Some([&header[..], first, second].concat())
 }
 
-/// The error decides which alert the client gets.
+/// Converts the error precisely, because it decides which alert the client gets.
 fn to_rustls(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => CertificateError::Expired,

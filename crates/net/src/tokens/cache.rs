@@ -14,26 +14,25 @@ use super::{
     keyring::{AuthError, not_expired},
 };
 
-/// Terminal credentials whose signature was checked, by hash, for one owner (an edge shard): no lock. After the loss of an
-/// edge everybody reconnects with the same token, and only what it says has to be read then.
+/// Caches verified terminal credentials by hash. One edge shard owns it, so it needs no lock. After an edge is lost,
+/// its terminals reconnect with the same tokens, and a cached token only needs its claims decoded.
 #[derive(Debug)]
 pub struct TokenCache(Verified<NonZeroU32>);
 
-/// The same for API tokens. Every call has one and there are few, so their claims are cached too.
+/// Caches verified API tokens. There are few and every call has one, so their claims are cached too.
 #[derive(Debug)]
 pub struct ApiTokenCache(Mutex<Verified<ApiClaims>>);
 
-/// Bounded: a full one forgets half of its entries, whichever, and they are checked again.
+/// A bounded map of verified tokens. When it is full, an arbitrary half of the entries is evicted.
 #[derive(Debug)]
 struct Verified<T> {
     capacity: usize,
-    /// Of the keyring they were checked with.
+    /// The generation of the keyring that verified the tokens.
     generation: u64,
     tokens: HashMap<TokenHash, T>,
 }
 
-/// The first half of SHA-256. A cryptographic hash, because whoever finds another token with the hash of a genuine one
-/// would be let in.
+/// The first half of a token's SHA-256. A weak hash would admit a forged token that collides with a cached one.
 type TokenHash = [u8; 16];
 
 impl TokenCache {
@@ -42,7 +41,7 @@ impl TokenCache {
         Self(Verified::new(capacity))
     }
 
-    /// As [`Keyring::verify_terminal`], with the [mark](Keyring::marks) of its key. A replaced keyring empties the cache.
+    /// Like [`Keyring::verify_terminal`], but also returns the key's [mark](Keyring::marks). New keys empty the cache.
     pub fn verify_terminal(
         &mut self,
         ring: &Keyring,
@@ -67,14 +66,14 @@ impl ApiTokenCache {
         Self(Mutex::new(Verified::new(capacity)))
     }
 
-    /// As [`Keyring::verify_api`]. A replaced keyring empties the cache.
+    /// Like [`Keyring::verify_api`]. New keys empty the cache.
     pub fn verify_api(&self, ring: &Keyring, token: &str, now: u64) -> Result<ApiClaims, AuthError> {
         let hash = hash(token);
         let generation = ring.generation();
         if let Some(claims) = self.verified().get(generation, &hash) {
             return not_expired(claims.exp, now).map(|()| claims);
         }
-        // Not under the lock: forged tokens must not hold up the calls of others.
+        // Verify without holding the lock, so that forged tokens cannot delay other calls.
         let claims = ring.verify_api(token, now)?;
         self.verified().insert(generation, hash, claims.clone());
         Ok(claims)
@@ -98,7 +97,7 @@ impl<T: Clone> Verified<T> {
         self.tokens.get(hash).filter(|_| generation == self.generation).cloned()
     }
 
-    /// `generation`: as it was before the check. One that was replaced meanwhile says nothing any more.
+    /// Ignores the token if `generation`, which was read before the verification, is no longer current.
     fn insert(&mut self, generation: u64, hash: TokenHash, value: T) {
         if generation != self.generation {
             return;
@@ -114,7 +113,7 @@ impl<T: Clone> Verified<T> {
     }
 }
 
-/// Only of the very bytes whose signature was checked.
+/// Decodes the claims without verification. Call it only for a token whose signature has been verified.
 fn read<C: DeserializeOwned>(token: &str) -> Result<C, AuthError> {
     insecure_decode_claims(token).map_err(|_| AuthError::Malformed)
 }

@@ -2,20 +2,19 @@
 
 use sha2::{Digest as _, Sha256};
 
-/// The first eight bytes of SHA-256, in hex.
+/// Returns the first eight bytes of the SHA-256 of `bytes`, in hex.
 pub fn fingerprint(bytes: &[u8]) -> String {
     let digest = Sha256::digest(bytes);
     format!("{:016x}", digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first)))
 }
 
-/// The id of an API token: the one that it carries, or else the fingerprint of what was signed. Not of the signature, of
-/// which another spelling must not make another token.
+/// Returns an API token's own id, or else a fingerprint without the signature, whose re-encoding must not change it.
 pub fn api_id(token: &str, carried: Option<String>) -> String {
     carried
         .unwrap_or_else(|| fingerprint(token.rsplit_once('.').map_or(token, |(signed, _)| signed).as_bytes()))
 }
 
-/// The id of the key that a token says it is signed with.
+/// Returns the key id in a token's header, without verifying the token.
 pub fn key_id(token: &str) -> Option<String> {
     jsonwebtoken::decode_header(token).ok()?.kid
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::provider;
 
-/// A signing key does not work. It comes from the tables, so this is damage, not input.
+/// A signing key is unusable. Keys come from the tables, so this indicates corruption rather than bad input.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot sign a token with key {kid}: {reason}")]
 pub struct IssueError {
@@ -15,7 +15,7 @@ pub struct IssueError {
     reason: String,
 }
 
-/// A new Ed25519 key from `rng`; its id is random too, so that keys made by two leaders never share one.
+/// Generates an Ed25519 key. Its id is random too, so that the keys of two leaders never share an id.
 pub fn generate_key<R: Rng + CryptoRng>(rng: &mut R) -> SigningKey {
     let mut seed = [0; 32];
     rng.fill_bytes(&mut seed);
@@ -24,7 +24,7 @@ pub fn generate_key<R: Rng + CryptoRng>(rng: &mut R) -> SigningKey {
     SigningKey { kid, pkcs8: provider::pkcs8(&seed).into(), ed25519 }
 }
 
-/// What verifies the tokens that `key` signs.
+/// Returns the public key that verifies the tokens that `key` signs.
 pub fn public_key(key: &SigningKey) -> PublicKey {
     PublicKey { kid: key.kid.clone(), ed25519: key.ed25519 }
 }

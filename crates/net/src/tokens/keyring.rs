@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 
 use super::{provider, revoked::Revoked};
 
-/// Longest token looked at, bytes: ours have a few hundred; permissions make them longer.
+/// The longest accepted token, in bytes. A typical token has a few hundred, and permissions make it longer.
 const TOKEN_LEN_MAX: usize = 16 * 1024;
 
-/// The keys tokens are verified with. Cheap to clone; every clone sees a replacement at once, without a lock.
+/// The keys that verify tokens. Clones are cheap, and all see a replacement at once, without a lock.
 #[derive(Clone)]
 pub struct Keyring {
     keys: Arc<ArcSwap<Keys>>,
@@ -34,10 +34,10 @@ struct Keys {
 /// Why a token is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// Not a token of ours at all.
+    /// The token cannot be parsed, or uses another algorithm.
     #[error("the token is malformed")]
     Malformed,
-    /// Signed with a key that this cluster does not have (or not yet here).
+    /// The token's key is not one of this cluster's, or has not reached this node yet.
     #[error(
         "the token is signed with the unknown key {0:?}: it is from another cluster, or its key was retired"
     )]
@@ -45,18 +45,18 @@ pub enum AuthError {
     /// The signature is wrong.
     #[error("the token's signature is wrong")]
     Signature,
-    /// A terminal credential where an API token belongs, or the other way round.
+    /// A terminal credential was used as an API token, or the reverse.
     #[error(
         "the token is not meant for this use: terminal credentials and API tokens are not interchangeable"
     )]
     Audience,
-    /// Over since then, seconds since the epoch.
+    /// The token expired at this time, in seconds since the epoch.
     #[error("the token expired at {0} (seconds since the epoch)")]
     Expired(u64),
 }
 
 impl Keyring {
-    /// A keyring of these keys.
+    /// Creates a keyring with these keys.
     pub fn new(keys: Vec<PublicKey>) -> Self {
         provider::install();
         let ring = Self { keys: Arc::new(ArcSwap::from_pointee(Keys::default())), revoked: Arc::default() };
@@ -64,8 +64,8 @@ impl Keyring {
         ring
     }
 
-    /// Replaces all keys. A key that is not 32 bytes on the curve verifies nothing. The same keys again change nothing:
-    /// what was verified with them stays remembered. Says whether a key is gone.
+    /// Replaces all keys, and returns whether any was removed. A key that is not a point on the curve verifies nothing.
+    /// If the keys are unchanged, the caches stay valid.
     pub fn replace(&self, public: Vec<PublicKey>) -> bool {
         let before = self.keys.load_full();
         if before.public == public {
@@ -93,37 +93,37 @@ impl Keyring {
         self.revoked.store(Arc::new(Revoked::new(revocations)));
     }
 
-    /// The API tokens that are void.
+    /// Returns the set of revoked API tokens.
     pub fn revoked(&self) -> impl Deref<Target = Arc<Revoked>> + use<> {
         self.revoked.load()
     }
 
-    /// Whether the key with this id is here.
+    /// Returns whether the keyring has the key with this id.
     pub fn has(&self, kid: &str) -> bool {
         self.keys.load().by_kid.contains_key(kid)
     }
 
-    /// The marks of all keys. A mark is four bytes of the key: what a connection remembers of who signed its credential.
+    /// Returns the marks of all keys. A mark is a key's first four bytes, by which a connection remembers its signer.
     pub fn marks(&self) -> Vec<NonZeroU32> {
         self.keys.load().public.iter().map(mark).collect()
     }
 
-    /// Whether there is no key: nothing can be verified yet.
+    /// Returns whether the keyring has no keys, so that nothing can be verified yet.
     pub fn is_empty(&self) -> bool {
         self.keys.load().by_kid.is_empty()
     }
 
-    /// Grows whenever the keys change.
+    /// Returns a number that increases whenever the keys change.
     pub(crate) fn generation(&self) -> u64 {
         self.keys.load().generation
     }
 
-    /// The claims of a terminal credential, if it is valid at `now` (seconds since the epoch).
+    /// Returns the claims of a terminal credential, if it is valid at `now` (seconds since the epoch).
     pub fn verify_terminal(&self, token: &str, now: u64) -> Result<TerminalClaims, AuthError> {
         self.verify_marked(token, now).map(|(claims, _)| claims)
     }
 
-    /// The same, with the mark of its key.
+    /// Like `verify_terminal`, but also returns the mark of the signing key.
     pub(super) fn verify_marked(
         &self,
         token: &str,
@@ -133,7 +133,7 @@ impl Keyring {
         not_expired(claims.exp, now).map(|()| (claims, mark))
     }
 
-    /// The claims of an API token, if it is valid at `now` (seconds since the epoch).
+    /// Returns the claims of an API token, if it is valid at `now` (seconds since the epoch).
     pub fn verify_api(&self, token: &str, now: u64) -> Result<ApiClaims, AuthError> {
         let (claims, _): (ApiClaims, _) = self.verify(token, AUDIENCE_API)?;
         not_expired(claims.exp, now).map(|()| claims)
@@ -174,7 +174,7 @@ pub(super) fn not_expired(exp: u64, now: u64) -> Result<(), AuthError> {
     if now < exp { Ok(()) } else { Err(AuthError::Expired(exp)) }
 }
 
-/// Only EdDSA: the `alg` of the header must not choose. Expiry is compared by us with the caller's clock.
+/// Allows only EdDSA, whatever the header's `alg` says. `not_expired` checks the expiry, by the caller's clock.
 fn validation(audience: &str) -> Validation {
     let mut validation = Validation::new(Algorithm::EdDSA);
     validation.set_audience(&[audience]);
@@ -256,7 +256,7 @@ mod tests {
         let ring = Keyring::new(vec![public_key(&ours)]);
         let token = issue_terminal(&theirs, &terminal(2_000)).expect("issue");
         assert_eq!(ring.verify_terminal(&token, 1_500), Err(AuthError::UnknownKey(theirs.kid.clone())));
-        // Even one that claims our key id.
+        // A foreign token is also refused if it claims this cluster's key id.
         let forged = SigningKey { kid: ours.kid, ..theirs };
         let token = issue_terminal(&forged, &terminal(2_000)).expect("issue");
         assert_eq!(ring.verify_terminal(&token, 1_500), Err(AuthError::Signature));
@@ -270,7 +270,7 @@ mod tests {
         let token = issue_api(&key, &api(2_000)).expect("issue");
         assert!(ring.verify_api(&credential, 1_500).is_err());
         assert!(ring.verify_terminal(&token, 1_500).is_err());
-        // Nor with all the claims of the other kind.
+        // The wrong audience is refused even if the token has all the expected claims.
         let disguised =
             issue_terminal(&key, &TerminalClaims { aud: AUDIENCE_API.to_owned(), ..terminal(2_000) });
         assert_eq!(ring.verify_terminal(&disguised.expect("issue"), 1_500), Err(AuthError::Audience));
@@ -280,7 +280,7 @@ mod tests {
     fn a_symmetric_or_missing_algorithm_is_refused() {
         let key = key(1);
         let ring = Keyring::new(vec![public_key(&key)]);
-        // The classic confusion: the public key taken as an HMAC secret.
+        // Algorithm confusion: the public key is used as an HMAC secret.
         let header = format!(r#"{{"alg":"HS256","typ":"JWT","kid":"{}"}}"#, key.kid);
         let claims = serde_json::to_vec(&terminal(2_000)).expect("encode");
         let body = format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims));

@@ -1,8 +1,8 @@
 //! The one crypto provider of `jsonwebtoken`. It signs and verifies the cluster's own tokens (Ed25519), and
 //! verifies the tokens of other issuers for the `login` crate (HMAC, RSA, ECDSA and Ed25519).
 //!
-//! Ed25519 uses ed25519-dalek, and the other algorithms use ring. An edge verifies a credential for every terminal that is
-//! not in its token cache, and ring takes about a quarter longer for that.
+//! Ed25519 uses ed25519-dalek, and the other algorithms use ring. An edge verifies a credential for every terminal that
+//! is not in its token cache, and ring takes about a quarter longer for that.
 //!
 //! The providers that come with `jsonwebtoken` would add 19 packages, one of them with an open advisory
 //! (RUSTSEC-2023-0071).
@@ -198,7 +198,7 @@ mod tests {
         assert!(signing_key(&[pkcs8(&[1; 32]), vec![0]].concat()).is_none());
     }
 
-    /// RFC 8032, section 5.1.7. Otherwise one token would have a second spelling.
+    /// RFC 8032, section 5.1.7. Otherwise a token would have a second valid encoding.
     #[test]
     fn a_signature_whose_scalar_is_not_reduced_is_refused() {
         let group_order = bytes("7dP1XBpjEljWnPei3vneFAAAAAAAAAAAAAAAAAAAABA");

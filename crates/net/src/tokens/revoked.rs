@@ -8,12 +8,12 @@ use cluster_proto::access::Revocation;
 #[derive(Debug, Default)]
 pub struct Revoked {
     ids: HashSet<String>,
-    /// By name: in which app, or in all; and issued until when.
+    /// For each token name, its revocations: the app (`None` for all apps) and the latest revoked issue time.
     names: HashMap<String, Vec<(Option<String>, u64)>>,
 }
 
 impl Revoked {
-    /// Of all revocations that stand.
+    /// Builds the set from all current revocations.
     pub fn new(revocations: Vec<Revocation>) -> Self {
         let mut revoked = Self::default();
         for revocation in revocations {
@@ -27,12 +27,12 @@ impl Revoked {
         revoked
     }
 
-    /// Whether a token is void.
+    /// Returns whether a token is revoked.
     pub fn has(&self, id: &str, name: &str, app: Option<&str>, issued_s: u64) -> bool {
         self.ids.contains(id) || self.until(name, app).is_some_and(|until| issued_s <= until)
     }
 
-    /// Tokens of this name and app are void if they were issued up to then, seconds since the epoch.
+    /// Returns the latest issue time, in seconds since the epoch, at which tokens of this name and app are revoked.
     pub fn until(&self, name: &str, app: Option<&str>) -> Option<u64> {
         let marks = self.names.get(name)?.iter();
         marks.filter(|(only, _)| only.is_none() || only.as_deref() == app).map(|(_, until)| *until).max()
