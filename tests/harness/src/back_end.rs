@@ -29,7 +29,7 @@ use tonic::{
 
 use crate::cluster::{Cluster, Node};
 
-/// Nothing takes longer unless it hangs; generous, because machines are shared.
+/// The timeout of every call and wait. It is generous, because test machines are shared.
 pub const LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(30);
 /// The DNS name in every node's certificate.
@@ -56,14 +56,14 @@ pub struct BackEnd {
 }
 
 impl BackEnd {
-    /// Of all nodes; connects when it is first used.
+    /// Creates a back-end for all nodes of `cluster`. It connects on first use.
     pub fn new(cluster: &Cluster) -> Result<Self> {
         let channel = |node: &Node| Ok(endpoint(cluster, node)?.connect_lazy());
         let nodes = cluster.nodes.iter().map(channel).collect::<Result<_>>()?;
         Ok(Self { nodes, token: bearer(cluster)?, turn: AtomicUsize::new(0) })
     }
 
-    /// Asks one node after the other until one answers or refuses. A push needs its idempotency key.
+    /// Tries the nodes in turn until the call succeeds or fails definitely. A push needs an idempotency key.
     pub async fn call<M: Clone, T, F>(
         &self,
         message: M,
@@ -93,7 +93,7 @@ impl BackEnd {
         .await
     }
 
-    /// Registers terminals and answers what they give as password, by their ids.
+    /// Registers terminals, and returns their credentials by terminal id.
     pub async fn credentials(&self, ids: Vec<String>) -> Result<BTreeMap<String, String>, Status> {
         let request = IssueCredentialsRequest { ids, ..Default::default() };
         let pages = self.call(request, |channel, request| async move {
@@ -103,13 +103,13 @@ impl BackEnd {
         Ok(credentials.map(|credential| (credential.terminal, credential.token)).collect())
     }
 
-    /// Pushes.
+    /// Sends a push.
     pub async fn push(&self, request: PushRequest) -> Result<PushResponse, Status> {
         self.call(request, |channel, request| async move { PushesClient::new(channel).push(request).await })
             .await
     }
 
-    /// How a push stands.
+    /// Returns the status of a push.
     pub async fn status(&self, push: u64) -> Result<StatusResponse, Status> {
         self.call(StatusRequest { push, app: String::new() }, |channel, request| async move {
             PushesClient::new(channel).status(request).await
@@ -117,7 +117,7 @@ impl BackEnd {
         .await
     }
 
-    /// How a push stands as soon as it stands so.
+    /// Polls the status of a push until `is_so` accepts it, and returns it. Panics on timeout.
     pub async fn status_when(
         &self,
         push: u64,
@@ -143,7 +143,7 @@ impl BackEnd {
         .await
     }
 
-    /// Why a terminal has or has not got a push.
+    /// Returns why a terminal has or has not received a push.
     pub async fn explain(&self, push: u64, terminal: &str) -> Result<ExplainResponse, Status> {
         let request = ExplainRequest { push, app: String::new(), terminal: terminal.to_owned() };
         self.call(
@@ -153,7 +153,7 @@ impl BackEnd {
         .await
     }
 
-    /// The terminals of a push in one state.
+    /// Returns the terminals for which a push is in `state`.
     pub async fn targets(&self, push: u64, state: TargetState) -> Result<BTreeSet<String>, Status> {
         let request = ListTargetsRequest { push, state: state.into(), ..Default::default() };
         let pages = self.call(request, |channel, request| async move {
@@ -162,7 +162,7 @@ impl BackEnd {
         Ok(pages.await?.into_iter().flat_map(|page| page.ids).collect())
     }
 
-    /// The node that leads, as soon as one does.
+    /// Waits until the cluster has a leader, and returns its id.
     pub async fn leader(&self) -> Result<u64, Status> {
         let deadline = Instant::now() + LIMIT;
         loop {
@@ -178,12 +178,12 @@ impl BackEnd {
     }
 }
 
-/// An audience as text.
+/// Returns the audience that an expression selects.
 pub fn expression(text: &str) -> Audience {
     Audience { of: Some(Of::Expression(text.to_owned())) }
 }
 
-/// A push with QoS 1 whose payload is its idempotency key.
+/// Returns a request for a QoS 1 push whose payload is also its idempotency key.
 pub fn push_to(audience: &str, payload: &str) -> PushRequest {
     PushRequest {
         audience: Some(expression(audience)),
@@ -195,12 +195,12 @@ pub fn push_to(audience: &str, payload: &str) -> PushRequest {
     }
 }
 
-/// Whether nothing was done, or nobody knows.
+/// Returns whether the call had no effect or an unknown outcome, so that it can be retried.
 fn may_repeat(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled | Code::DeadlineExceeded)
 }
 
-/// All of a stream that ends.
+/// Collects all messages of a finite response stream.
 pub async fn pages<T>(answer: Response<Streaming<T>>) -> Result<Response<Vec<T>>, Status> {
     let mut stream = answer.into_inner();
     let mut all = Vec::new();
@@ -210,7 +210,7 @@ pub async fn pages<T>(answer: Response<Streaming<T>>) -> Result<Response<Vec<T>>
     Ok(Response::new(all))
 }
 
-/// Waits until it is so.
+/// Polls until `is_so` returns true. Panics on timeout.
 pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !is_so().await {
@@ -219,8 +219,8 @@ pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
     }
 }
 
-/// A terminal without credentials that acknowledges what it gets, and comes back after every loss, at the next node.
-/// Dropping it hangs up.
+/// An anonymous terminal that acknowledges every message, and reconnects to the next node after losing its connection.
+/// Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Device {
     received: Arc<Mutex<BTreeSet<String>>>,
@@ -228,14 +228,14 @@ pub struct Device {
 }
 
 impl Device {
-    /// Connects at one of these ports; its session stays, with a subscription to `filter` if one is given.
+    /// Connects to one of `ports` with a persistent session, and subscribes to `filter` if one is given.
     pub fn start(id: String, ports: Vec<u16>, filter: Option<&'static str>) -> Self {
         let received = Arc::<Mutex<BTreeSet<String>>>::default();
         let task = tokio::spawn(live(id, ports, filter, Arc::clone(&received)));
         Self { received, task }
     }
 
-    /// The payloads it got.
+    /// Returns the payloads received so far.
     pub fn received(&self) -> BTreeSet<String> {
         self.received.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -256,7 +256,7 @@ async fn live(
     for port in ports.into_iter().cycle() {
         let mut options = MqttOptions::new(&id, "127.0.0.1", port);
         options.set_keep_alive(Duration::from_secs(30)).set_clean_session(false);
-        // One for each connection: a client keeps what it did not send.
+        // Each connection gets a new client, because a client keeps its unsent requests.
         let (client, mut events) = AsyncClient::new(options, 64);
         if let Some(filter) = filter
             && client.try_subscribe(filter, QoS::AtLeastOnce).is_err()

@@ -6,7 +6,7 @@ use crate::{
     property::{self, Property},
 };
 
-/// A packet: first byte, length, body.
+/// Builds a packet from its first byte and its body, and inserts the Remaining Length.
 pub fn packet(first: u8, body: &[u8]) -> Vec<u8> {
     let mut out = vec![first];
     variable(u32::try_from(body.len()).expect("packets are below 256 MiB"), &mut out);
@@ -14,22 +14,22 @@ pub fn packet(first: u8, body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// CONNECT, with every field open.
+/// A CONNECT packet whose fields can have any value.
 #[derive(Clone, Debug)]
 pub struct Connect {
-    /// Of the conversation.
+    /// The MQTT version, which decides whether properties are encoded.
     pub version: Version,
-    /// Normally of the version.
+    /// Protocol Name, by default that of `version`.
     pub protocol: Vec<u8>,
-    /// Normally of the version.
+    /// Protocol Level, by default that of `version`.
     pub level: u8,
     /// Clean Session or Clean Start.
     pub clean: bool,
-    /// Flags to add to (or, by exclusive or, to take from) those that follow from the rest.
+    /// Bits to invert in the Connect Flags that the other fields imply.
     pub flip: u8,
-    /// Seconds.
+    /// Keep Alive, in seconds.
     pub keep_alive: u16,
-    /// Client Identifier, bytes of any kind.
+    /// Client Identifier, as arbitrary bytes.
     pub id: Vec<u8>,
     /// The will.
     pub will: Option<Will>,
@@ -37,14 +37,14 @@ pub struct Connect {
     pub user_name: Option<Vec<u8>>,
     /// Password.
     pub password: Option<Vec<u8>>,
-    /// MQTT 5.
+    /// The properties, which only MQTT 5 encodes.
     pub properties: Vec<Property>,
 }
 
 /// A will.
 #[derive(Clone, Debug)]
 pub struct Will {
-    /// Will Topic, bytes of any kind.
+    /// Will Topic, as arbitrary bytes.
     pub topic: Vec<u8>,
     /// Will Payload.
     pub payload: Vec<u8>,
@@ -52,29 +52,29 @@ pub struct Will {
     pub qos: u8,
     /// Will Retain.
     pub retain: bool,
-    /// MQTT 5.
+    /// Will Properties, which only MQTT 5 encodes.
     pub properties: Vec<Property>,
 }
 
 impl Will {
-    /// With QoS 0, not retained.
+    /// Creates a will with QoS 0 that is not retained.
     pub fn new(topic: &str, payload: &str) -> Self {
         Self { topic: topic.into(), payload: payload.into(), qos: 0, retain: false, properties: Vec::new() }
     }
 
-    /// With this QoS.
+    /// Sets the Will QoS.
     #[must_use]
     pub fn qos(self, qos: u8) -> Self {
         Self { qos, ..self }
     }
 
-    /// Retained.
+    /// Sets Will Retain.
     #[must_use]
     pub fn retain(self) -> Self {
         Self { retain: true, ..self }
     }
 
-    /// With this property.
+    /// Adds a property.
     #[must_use]
     pub fn with(mut self, property: Property) -> Self {
         self.properties.push(property);
@@ -83,7 +83,7 @@ impl Will {
 }
 
 impl Connect {
-    /// A clean session without keep alive.
+    /// Creates a CONNECT with a clean session and a Keep Alive of 0.
     pub fn new(version: Version, id: &str) -> Self {
         let protocol = if version == Version::V31 { "MQIsdp" } else { "MQTT" };
         Self {
@@ -101,14 +101,14 @@ impl Connect {
         }
     }
 
-    /// Resumes what there is, and lasts (in MQTT 5, for an hour).
+    /// Resumes any existing session, and makes the session persistent (in MQTT 5, for an hour).
     #[must_use]
     pub fn resume(mut self) -> Self {
         self.clean = false;
         self.lasting()
     }
 
-    /// Starts anew, and lasts in MQTT 5 for an hour. (Before MQTT 5, only sessions that are not clean last.)
+    /// Sets a Session Expiry Interval of one hour in MQTT 5. Has no effect in earlier versions.
     #[must_use]
     pub fn lasting(mut self) -> Self {
         if self.version == Version::V5 {
@@ -117,32 +117,32 @@ impl Connect {
         self
     }
 
-    /// With this will.
+    /// Sets the will.
     #[must_use]
     pub fn will(self, will: Will) -> Self {
         Self { will: Some(will), ..self }
     }
 
-    /// With this keep alive.
+    /// Sets the Keep Alive.
     #[must_use]
     pub fn keep_alive(self, keep_alive: u16) -> Self {
         Self { keep_alive, ..self }
     }
 
-    /// With these credentials.
+    /// Sets the User Name and Password.
     #[must_use]
     pub fn login(self, user_name: &str, password: &str) -> Self {
         Self { user_name: Some(user_name.into()), password: Some(password.into()), ..self }
     }
 
-    /// With this property.
+    /// Adds a property.
     #[must_use]
     pub fn with(mut self, property: Property) -> Self {
         self.properties.push(property);
         self
     }
 
-    /// The flags that follow from the fields.
+    /// Returns the Connect Flags that the fields imply.
     fn flags(&self) -> u8 {
         let will = self.will.as_ref().map_or(0, |will| 0x04 | will.qos << 3 | u8::from(will.retain) << 5);
         u8::from(self.clean) << 1
@@ -151,12 +151,12 @@ impl Connect {
             | u8::from(self.user_name.is_some()) << 7
     }
 
-    /// The packet.
+    /// Encodes the packet.
     pub fn bytes(&self) -> Vec<u8> {
         packet(0x10, &self.body())
     }
 
-    /// Variable header and payload.
+    /// Encodes the variable header and the payload.
     pub fn body(&self) -> Vec<u8> {
         let mut body = Vec::new();
         binary(&self.protocol, &mut body);
@@ -181,59 +181,59 @@ impl Connect {
     }
 }
 
-/// PUBLISH, with every field open.
+/// A PUBLISH packet whose fields can have any value.
 #[derive(Clone, Debug)]
 pub struct Publish {
     /// DUP.
     pub dup: bool,
-    /// QoS, 3 included.
+    /// QoS, which may be the invalid value 3.
     pub qos: u8,
     /// RETAIN.
     pub retain: bool,
-    /// Topic Name, bytes of any kind.
+    /// Topic Name, as arbitrary bytes.
     pub topic: Vec<u8>,
-    /// Written where the QoS is not 0.
+    /// Packet Identifier, which is omitted with QoS 0.
     pub id: u16,
-    /// MQTT 5.
+    /// The properties, which only MQTT 5 encodes.
     pub properties: Vec<Property>,
     /// The payload.
     pub payload: Vec<u8>,
 }
 
 impl Publish {
-    /// With QoS 0.
+    /// Creates a PUBLISH with QoS 0.
     pub fn new(topic: &str, payload: &str) -> Self {
         let topic = topic.into();
         let payload = payload.into();
         Self { dup: false, qos: 0, retain: false, topic, id: 0, properties: Vec::new(), payload }
     }
 
-    /// With this QoS and packet identifier.
+    /// Sets the QoS and the Packet Identifier.
     #[must_use]
     pub fn qos(self, qos: u8, id: u16) -> Self {
         Self { qos, id, ..self }
     }
 
-    /// With RETAIN.
+    /// Sets RETAIN.
     #[must_use]
     pub fn retain(self) -> Self {
         Self { retain: true, ..self }
     }
 
-    /// With DUP.
+    /// Sets DUP.
     #[must_use]
     pub fn dup(self) -> Self {
         Self { dup: true, ..self }
     }
 
-    /// With this property.
+    /// Adds a property.
     #[must_use]
     pub fn with(mut self, property: Property) -> Self {
         self.properties.push(property);
         self
     }
 
-    /// The packet.
+    /// Encodes the packet.
     pub fn bytes(&self, version: Version) -> Vec<u8> {
         let mut body = Vec::new();
         binary(&self.topic, &mut body);
@@ -248,18 +248,18 @@ impl Publish {
     }
 }
 
-/// PUBACK (4), PUBREC (5), PUBREL (6) or PUBCOMP (7) in the short form.
+/// Builds a PUBACK (4), PUBREC (5), PUBREL (6) or PUBCOMP (7) without a reason code.
 pub fn ack(kind: u8, id: u16) -> Vec<u8> {
     packet(kind << 4 | if kind == 6 { 2 } else { 0 }, &id.to_be_bytes())
 }
 
-/// The same of MQTT 5 with a reason code.
+/// Like `ack`, with an MQTT 5 reason code.
 pub fn ack_reason(kind: u8, id: u16, reason: u8) -> Vec<u8> {
     let [high, low] = id.to_be_bytes();
     packet(kind << 4 | if kind == 6 { 2 } else { 0 }, &[high, low, reason])
 }
 
-/// SUBSCRIBE: filters with their options (before MQTT 5, the QoS).
+/// Builds a SUBSCRIBE from topic filters and their Subscription Options (before MQTT 5, the QoS).
 pub fn subscribe(version: Version, id: u16, filters: &[(&str, u8)], properties: &[Property]) -> Vec<u8> {
     let mut body = id.to_be_bytes().to_vec();
     if version == Version::V5 {
@@ -272,7 +272,7 @@ pub fn subscribe(version: Version, id: u16, filters: &[(&str, u8)], properties: 
     packet(0x82, &body)
 }
 
-/// UNSUBSCRIBE.
+/// Builds an UNSUBSCRIBE.
 pub fn unsubscribe(version: Version, id: u16, filters: &[&str]) -> Vec<u8> {
     let mut body = id.to_be_bytes().to_vec();
     if version == Version::V5 {
@@ -284,17 +284,17 @@ pub fn unsubscribe(version: Version, id: u16, filters: &[&str]) -> Vec<u8> {
 
 /// PINGREQ.
 pub const PINGREQ: [u8; 2] = [0xC0, 0];
-/// DISCONNECT in its shortest form, of every version.
+/// DISCONNECT in its shortest form, which is valid in every version.
 pub const DISCONNECT: [u8; 2] = [0xE0, 0];
 
-/// DISCONNECT of MQTT 5.
+/// Builds an MQTT 5 DISCONNECT.
 pub fn disconnect(reason: u8, properties: &[Property]) -> Vec<u8> {
     let mut body = vec![reason];
     property::write(properties, &mut body);
     packet(0xE0, &body)
 }
 
-/// AUTH of MQTT 5.
+/// Builds an MQTT 5 AUTH.
 pub fn auth(reason: u8, properties: &[Property]) -> Vec<u8> {
     let mut body = vec![reason];
     property::write(properties, &mut body);

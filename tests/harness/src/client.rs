@@ -18,16 +18,16 @@ use crate::{
     unique,
 };
 
-/// Longer than anything should take, on a busy machine too.
+/// The timeout of every wait, long enough for a busy machine.
 pub const LIMIT: Duration = Duration::from_secs(10);
 
-/// What carries the bytes.
+/// The transport of a client.
 pub trait Stream: Send {
-    /// Writes all of it.
+    /// Writes all of `bytes`.
     fn send(&mut self, bytes: &[u8]) -> io::Result<()>;
-    /// Appends what arrives before the deadline; 0 bytes: the peer closed.
+    /// Appends bytes that arrive before the deadline, and returns their number, or 0 if the peer has closed.
     fn receive(&mut self, into: &mut Vec<u8>, deadline: Instant) -> io::Result<usize>;
-    /// Ends it without a word.
+    /// Shuts the transport down without sending anything.
     fn shut(&mut self);
 }
 
@@ -38,7 +38,7 @@ impl Stream for TcpStream {
 
     fn receive(&mut self, into: &mut Vec<u8>, deadline: Instant) -> io::Result<usize> {
         let left = deadline.saturating_duration_since(Instant::now());
-        // A time-out of zero would mean none.
+        // `set_read_timeout` rejects a timeout of zero.
         self.set_read_timeout(Some(left.max(Duration::from_millis(1))))?;
         let mut chunk = [0; 16 * 1024];
         let len = self.read(&mut chunk)?;
@@ -52,11 +52,11 @@ impl Stream for TcpStream {
     }
 }
 
-/// One connection.
+/// One MQTT connection.
 pub struct Client {
-    /// Of the conversation.
+    /// The MQTT version of the connection.
     pub version: Version,
-    /// The client identifier of [`Client::open_with`].
+    /// The Client Identifier of the last CONNECT, such as that of [`Client::open_with`].
     pub id: String,
     stream: Box<dyn Stream>,
     buffer: Vec<u8>,
@@ -72,7 +72,7 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// A connection on which nothing was said yet.
+    /// Opens a TCP connection, and sends nothing.
     pub fn dial(address: SocketAddr, version: Version) -> Self {
         let stream = TcpStream::connect_timeout(&address, LIMIT).expect("connect");
         stream.set_nodelay(true).expect("no delay");
@@ -80,21 +80,21 @@ impl Client {
         Self::over(Box::new(stream), version)
     }
 
-    /// The same over something else.
+    /// Creates a client on another transport, and sends nothing.
     pub fn over(stream: Box<dyn Stream>, version: Version) -> Self {
         let buffer = Vec::new();
         let trace = String::new();
         Self { version, id: String::new(), stream, buffer, trace, next_id: 0, size_max: usize::MAX }
     }
 
-    /// Sends CONNECT and reads its answer, whatever it says.
+    /// Connects, sends CONNECT, and returns the CONNACK, whatever its reason code.
     pub fn ask(address: SocketAddr, connect: &Connect) -> (Self, Connack) {
         let mut client = Self::dial(address, connect.version);
         let answer = client.login(connect);
         (client, answer)
     }
 
-    /// Sends CONNECT on this connection and reads its answer.
+    /// Sends CONNECT on this connection, and returns the CONNACK.
     pub fn login(&mut self, connect: &Connect) -> Connack {
         self.id = String::from_utf8_lossy(&connect.id).into_owned();
         if let Some(size) = connect.properties.number(id::MAXIMUM_PACKET_SIZE) {
@@ -107,14 +107,14 @@ impl Client {
         }
     }
 
-    /// A connection that was accepted.
+    /// Connects, and asserts that the server accepts `connect`.
     pub fn open_with(address: SocketAddr, connect: &Connect) -> (Self, Connack) {
         let (client, connack) = Self::ask(address, connect);
         assert_eq!(connack.reason, 0, "CONNECT is accepted");
         (client, connack)
     }
 
-    /// A clean session with an id of its own.
+    /// Connects with a clean session and a unique Client Identifier.
     pub fn open(address: SocketAddr, version: Version) -> Self {
         Self::open_with(address, &Connect::new(version, &unique("c"))).0
     }
@@ -125,13 +125,13 @@ impl Client {
         self.stream.send(bytes).expect("write");
     }
 
-    /// Writes bytes that the server may not want any more: it may have closed.
+    /// Writes bytes and ignores errors, because the server may have closed the connection.
     pub fn send_anyway(&mut self, bytes: &[u8]) {
         self.note("->", bytes);
         let _ = self.stream.send(bytes);
     }
 
-    /// The next packet.
+    /// Returns the next packet. Panics if the connection closes first.
     pub fn receive(&mut self) -> Packet {
         match self.next(Instant::now() + LIMIT) {
             Some(packet) => packet,
@@ -139,7 +139,7 @@ impl Client {
         }
     }
 
-    /// The next packet, if one comes before the deadline and the connection is not closed.
+    /// Returns the next packet, or `None` if the connection is closed. Panics at the deadline.
     pub fn next(&mut self, deadline: Instant) -> Option<Packet> {
         loop {
             let split = split(&self.buffer).unwrap_or_else(|wrong| panic!("the server sent {wrong}"));
@@ -158,14 +158,14 @@ impl Client {
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     assert!(Instant::now() < deadline, "timed out waiting for a packet");
                 }
-                // What the server did not read when it closed makes a reset of the close.
+                // A server that closes with unread input causes a reset.
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return None,
                 Err(error) => panic!("read: {error}"),
             }
         }
     }
 
-    /// The server ends the connection. It may say why first; that must be one of `reasons`. Answers what it said.
+    /// Expects a close. Returns the reason code of any final DISCONNECT or CONNACK, which must be in `reasons`.
     pub fn ends(&mut self, reasons: &[u8]) -> Option<u8> {
         let mut said = None;
         while let Some(packet) = self.next(Instant::now() + LIMIT) {
@@ -180,8 +180,8 @@ impl Client {
         said
     }
 
-    /// The server ends the connection, in MQTT 5 with a DISCONNECT that says one of `reasons`; before, without a word
-    /// ([MQTT-4.13.1-1], [MQTT-4.8.0-1] of 3.1.1).
+    /// Expects the server to close: in MQTT 5 after a DISCONNECT with one of `reasons`, and in earlier versions without
+    /// a packet ([MQTT-4.13.1-1], [MQTT-4.8.0-1] of 3.1.1).
     pub fn is_thrown_out(&mut self, reasons: &[u8]) {
         if self.version == V5 {
             assert!(self.ends(reasons).is_some(), "expected a DISCONNECT with one of {reasons:02x?}");
@@ -190,7 +190,7 @@ impl Client {
         }
     }
 
-    /// Every byte until the server closes, for answers of a version that the test cannot know.
+    /// Returns all bytes until the server closes, for responses whose MQTT version the test cannot know.
     pub fn raw_until_closed(&mut self) -> Vec<u8> {
         while !matches!(self.stream.receive(&mut self.buffer, Instant::now() + LIMIT), Ok(0)) {}
         let raw = std::mem::take(&mut self.buffer);
@@ -198,26 +198,26 @@ impl Client {
         raw
     }
 
-    /// The server closes without a word.
+    /// Expects the server to close without sending another packet.
     pub fn is_closed(&mut self) {
         if let Some(packet) = self.next(Instant::now() + LIMIT) {
             panic!("closing expected, not {packet:?}");
         }
     }
 
-    /// A packet identifier that this client did not use yet.
+    /// Returns a Packet Identifier that this client has not used yet.
     pub fn fresh(&mut self) -> u16 {
         self.next_id += 1;
         self.next_id
     }
 
-    /// Subscribes to one filter and answers the reason code.
+    /// Subscribes to one filter, and returns the reason code.
     pub fn subscribe(&mut self, filter: &str, options: u8) -> u8 {
         let answer = self.subscribe_all(&[(filter, options)], &[]);
         answer.reasons[0]
     }
 
-    /// Subscribes. (PUBLISH packets that come before the SUBACK fail it: see [`Client::send`] for those cases.)
+    /// Subscribes, and returns the SUBACK. Panics if a PUBLISH comes first: use [`Client::send`] in that case.
     pub fn subscribe_all(&mut self, filters: &[(&str, u8)], properties: &[Property]) -> Suback {
         let id = self.fresh();
         self.send(&build::subscribe(self.version, id, filters, properties));
@@ -231,7 +231,7 @@ impl Client {
         answer
     }
 
-    /// Unsubscribes.
+    /// Unsubscribes, and returns the UNSUBACK.
     pub fn unsubscribe(&mut self, filters: &[&str]) -> Suback {
         let id = self.fresh();
         self.send(&build::unsubscribe(self.version, id, filters));
@@ -240,7 +240,7 @@ impl Client {
         answer
     }
 
-    /// The next packet is SUBACK (9) or UNSUBACK (11).
+    /// Expects a SUBACK (9) or UNSUBACK (11) as the next packet.
     pub fn suback(&mut self, kind: u8) -> Suback {
         match self.receive() {
             Packet::Suback(answer) if answer.kind == kind => answer,
@@ -248,14 +248,13 @@ impl Client {
         }
     }
 
-    /// Publishes with this QoS, to the end of the exchange; answers the first reason code.
+    /// Publishes and completes the QoS flow. Returns the reason code of the PUBACK or PUBREC, or 0 with QoS 0.
     pub fn publish(&mut self, topic: &str, payload: &str, qos: u8) -> u8 {
         let id = if qos > 0 { self.fresh() } else { 0 };
         self.publish_this(&build::Publish::new(topic, payload).qos(qos, id))
     }
 
-    /// Publishes with RETAIN; when this returns it is kept. (QoS 0 has no answer, so something that has is published
-    /// behind it.)
+    /// Publishes with RETAIN, and returns once it is stored. QoS 0 is unacknowledged, so a QoS 1 message follows it.
     pub fn retain(&mut self, topic: &str, payload: &str, qos: u8) -> u8 {
         let id = if qos > 0 { self.fresh() } else { 0 };
         let reason = self.publish_this(&build::Publish::new(topic, payload).qos(qos, id).retain());
@@ -265,7 +264,7 @@ impl Client {
         reason
     }
 
-    /// Publishes this, to the end of the exchange; answers the first reason code.
+    /// Like `publish`, for a prepared packet.
     pub fn publish_this(&mut self, publish: &build::Publish) -> u8 {
         self.send(&publish.bytes(self.version));
         match publish.qos {
@@ -282,7 +281,7 @@ impl Client {
         }
     }
 
-    /// The next packet is this acknowledgement.
+    /// Expects this acknowledgement as the next packet.
     pub fn ack(&mut self, kind: u8, id: u16) -> Ack {
         match self.receive() {
             Packet::Ack(ack) if ack.kind == kind && ack.id == id => ack,
@@ -290,7 +289,7 @@ impl Client {
         }
     }
 
-    /// The next packet is a PUBLISH; it is not acknowledged.
+    /// Expects a PUBLISH as the next packet, and does not acknowledge it.
     pub fn message(&mut self) -> Publish {
         match self.receive() {
             Packet::Publish(publish) => publish,
@@ -298,20 +297,20 @@ impl Client {
         }
     }
 
-    /// The next packet is a PUBLISH; acknowledged to the end.
+    /// Expects a PUBLISH as the next packet, and completes its QoS flow.
     pub fn take(&mut self) -> Publish {
         let message = self.message();
         self.acknowledge(&message);
         message
     }
 
-    /// Goes through the whole acknowledgement of a message.
+    /// Completes the QoS flow of a received message.
     pub fn acknowledge(&mut self, message: &Publish) {
         match message.qos {
             1 => self.send(&build::ack(PUBACK, message.id)),
             2 => {
                 self.send(&build::ack(PUBREC, message.id));
-                // Other messages may come before PUBREL: the server does not wait with them.
+                // The server may send other messages before the PUBREL.
                 let mut between = Vec::new();
                 loop {
                     match self.receive() {
@@ -330,7 +329,7 @@ impl Client {
         }
     }
 
-    /// Takes messages until this payload comes; the ones before it. A SUBACK between them is passed over.
+    /// Acknowledges messages until one has `payload`, and returns those before it. Skips SUBACK packets.
     pub fn until(&mut self, payload: &str) -> Vec<Publish> {
         let mut before = Vec::new();
         let mut open: Vec<u16> = Vec::new();
@@ -351,7 +350,7 @@ impl Client {
                     self.send(&build::ack(PUBCOMP, id));
                     open.retain(|one| *one != id);
                 }
-                // Of a subscription that the test made without waiting.
+                // The test may have subscribed without waiting for the SUBACK.
                 Packet::Suback(_) => {}
                 other => panic!("messages until {payload:?} expected, not {other:?}"),
             }
@@ -362,19 +361,19 @@ impl Client {
         }
     }
 
-    /// Everything that comes until `payload`, as text.
+    /// Like `until`, but returns the payloads as text.
     pub fn texts_until(&mut self, payload: &str) -> Vec<String> {
         self.until(payload).iter().map(Publish::text).collect()
     }
 
-    /// PINGREQ and its answer: the server has read everything before it, and has not closed.
+    /// Exchanges PINGREQ and PINGRESP, which shows that the server has read all earlier packets and has not closed.
     pub fn ping(&mut self) {
         self.send(&build::PINGREQ);
         let answer = self.receive();
         assert_eq!(answer, Packet::Pingresp, "PINGRESP answers PINGREQ [MQTT-3.12.4-1]");
     }
 
-    /// PINGREQ, and takes the messages that come before its answer; `expected` says of each whether it may.
+    /// Like `ping`, but acknowledges the messages that precede the PINGRESP. `expected` must accept each of them.
     pub fn ping_past(&mut self, mut expected: impl FnMut(&Publish) -> bool) {
         self.send(&build::PINGREQ);
         loop {
@@ -394,7 +393,7 @@ impl Client {
         }
     }
 
-    /// DISCONNECT, and waits until the server has closed.
+    /// Sends DISCONNECT, and waits until the server has closed.
     pub fn bye(mut self) {
         self.send(&build::DISCONNECT);
         self.is_closed();

@@ -1,9 +1,9 @@
 //! The data types of MQTT packets and properties. They are encoded without validation, and decoded strictly.
 
-/// What is wrong with a packet.
+/// A description of how a packet violates the specification.
 pub type Wrong = String;
 
-/// Appends a variable byte integer.
+/// Appends a Variable Byte Integer.
 pub fn variable(mut value: u32, out: &mut Vec<u8>) {
     loop {
         let byte = (value & 0x7F) as u8;
@@ -15,7 +15,7 @@ pub fn variable(mut value: u32, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends bytes with their length in two bytes.
+/// Appends Binary Data: a two-byte length, then the bytes.
 pub fn binary(bytes: &[u8], out: &mut Vec<u8>) {
     let len = u16::try_from(bytes.len()).expect("the value is too long for its length field");
     out.extend(len.to_be_bytes());
@@ -27,7 +27,7 @@ pub fn text(text: &str, out: &mut Vec<u8>) {
     binary(text.as_bytes(), out);
 }
 
-/// Bytes not read yet.
+/// The unread bytes of a packet.
 #[derive(Debug)]
 pub(crate) struct Bytes<'a>(pub(crate) &'a [u8]);
 

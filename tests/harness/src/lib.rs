@@ -6,8 +6,8 @@
 //! - [`field`], [`property`]: the data types and properties of packets.
 //! - [`client`]: a TCP connection with deadlines, and a trace that is printed when a test fails.
 //! - [`websocket`]: the same over WebSocket frames.
-//! - [`server`]: one `carillon dev` for all tests of a binary; [`nodes`]: a three-node cluster; [`programs`]: third-party
-//!   clients.
+//! - [`server`]: one `carillon dev` per test binary; [`nodes`]: a cluster with three control nodes; [`programs`]:
+//!   third-party clients.
 //! - [`answer`]: reads the command line's JSON output.
 //!
 //! `docs/reference/mqtt-conformance.md` says which test checks which statement.
@@ -35,7 +35,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The version a conversation is in.
+/// An MQTT version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     /// MQTT 3.1 (`MQIsdp`).
@@ -50,11 +50,11 @@ pub enum Version {
 pub const V311: Version = Version::V311;
 /// MQTT 5.0.
 pub const V5: Version = Version::V5;
-/// For statements that both versions have.
+/// The versions for testing a normative statement that MQTT 3.1.1 and 5.0 share.
 pub const BOTH: [Version; 2] = [V311, V5];
 
 impl Version {
-    /// The protocol level of CONNECT.
+    /// Returns the Protocol Level of CONNECT.
     pub fn level(self) -> u8 {
         match self {
             Self::V31 => 3,
@@ -64,7 +64,7 @@ impl Version {
     }
 }
 
-/// A name nobody else uses: of a client or a topic. Process id included, because nodes outlive test binaries.
+/// Returns a unique client id or topic name. It includes the process id, because nodes outlive test binaries.
 pub fn unique(stem: &str) -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!("{stem}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
@@ -75,7 +75,7 @@ pub fn seed() -> u64 {
     std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"))
 }
 
-/// Waits until it is so; longer than anything takes on a busy machine.
+/// Polls until `is_so` returns true. Panics after a timeout that is long enough for a busy machine.
 pub fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     const LIMIT: Duration = Duration::from_secs(60);
     let deadline = Instant::now() + LIMIT;

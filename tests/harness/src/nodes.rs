@@ -1,5 +1,5 @@
-//! Test clusters. Concurrent tests share one of three nodes with both roles and a dedicated edge; a test can also start
-//! its own.
+//! Test clusters. Concurrent tests share a cluster of three nodes with both roles and one dedicated edge. A test can
+//! also start its own.
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ use crate::{
     unique,
 };
 
-/// The node that keeps no log: killing it changes no leader.
+/// The id of the dedicated edge. Killing it causes no election.
 pub const EDGE: u64 = 4;
 const SETTLE_LIMIT: Duration = Duration::from_secs(30);
 
@@ -34,7 +34,7 @@ pub struct Nodes {
     runtime: Runtime,
     cluster: RwLock<Cluster>,
     addresses: Vec<(SocketAddr, SocketAddr)>,
-    /// Of the last one: [`EDGE`], which passes every call on.
+    /// The API address of the last node, normally [`EDGE`], which forwards every call.
     api: SocketAddr,
     dir: PathBuf,
 }
@@ -42,13 +42,13 @@ pub struct Nodes {
 impl Drop for Nodes {
     fn drop(&mut self) {
         if std::env::var_os("CONFORMANCE_KEEP").is_none() {
-            // Processes that are being killed may still write; what is left lies in the temporary directory.
+            // This may fail while nodes are still writing. Any leftovers are in the temporary directory.
             let _ = fs::remove_dir_all(&self.dir);
         }
     }
 }
 
-/// A handle of the cluster, started by the first that asks.
+/// Returns the shared cluster, and starts it if no other test holds a handle.
 pub fn nodes() -> Arc<Nodes> {
     static SHARED: Mutex<Weak<Nodes>> = Mutex::new(Weak::new());
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -60,7 +60,7 @@ pub fn nodes() -> Arc<Nodes> {
 }
 
 impl Nodes {
-    /// A cluster of one's own.
+    /// Starts a cluster that is not shared.
     pub fn start(listeners: Listeners) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let dir = scratch(&unique("cluster"));
@@ -68,7 +68,7 @@ impl Nodes {
         Self::of(runtime, cluster, dir)
     }
 
-    /// The same, with more lines in the `[mqtt]` section of every node.
+    /// Like `start`, with more lines in the `[mqtt]` section of every node.
     pub fn start_with_mqtt(listeners: Listeners, lines: &str) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let dir = scratch(&unique("cluster"));
@@ -83,7 +83,7 @@ impl Nodes {
         Self::of(runtime, cluster, dir)
     }
 
-    /// Those of a cluster that runs; `dir` is its own, and goes with them.
+    /// Wraps a running cluster. Its directory `dir` is deleted on drop.
     pub fn of(runtime: Runtime, cluster: Cluster, dir: PathBuf) -> Self {
         let here = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let addresses =
@@ -92,17 +92,17 @@ impl Nodes {
         Self { runtime, cluster: RwLock::new(cluster), addresses, api, dir }
     }
 
-    /// Where node `id` speaks MQTT.
+    /// Returns the MQTT address of node `id`.
     pub fn mqtt(&self, id: u64) -> SocketAddr {
         self.addresses[id as usize - 1].0
     }
 
-    /// Where node `id` speaks MQTT over WebSocket.
+    /// Returns the WebSocket address of node `id`.
     pub fn ws(&self, id: u64) -> SocketAddr {
         self.addresses[id as usize - 1].1
     }
 
-    /// What `carillon ARGUMENTS` prints when it speaks to the cluster as its administrator.
+    /// Runs `carillon ARGUMENTS` as the administrator, asserts success, and returns the standard output.
     pub fn command(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         let error = String::from_utf8_lossy(&output.stderr);
@@ -110,14 +110,14 @@ impl Nodes {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What `carillon ARGUMENTS` complains about: it must not succeed.
+    /// Runs `carillon ARGUMENTS`, asserts failure, and returns the standard error.
     pub fn refused(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert!(!output.status.success(), "carillon {arguments:?} is not refused: {output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     }
 
-    /// What becomes of `carillon ARGUMENTS`.
+    /// Runs `carillon ARGUMENTS` as the administrator, and returns its output and exit status.
     pub fn run(&self, arguments: &[&str]) -> Output {
         Command::new(find_binary().expect("the product"))
             .args(arguments)
@@ -128,19 +128,19 @@ impl Nodes {
             .expect("the product")
     }
 
-    /// Registers a terminal that no other test has.
+    /// Registers a terminal with a unique id, and returns the id.
     pub fn registered(&self, kind: &str) -> String {
         let id = unique(kind);
         self.command(&["terminal", "register", &id]);
         id
     }
 
-    /// Pushes to an audience, with these options of `carillon push`.
+    /// Pushes to an audience with these options of `carillon push`, and returns the push id.
     pub fn push(&self, to: &str, options: &[&str]) -> u64 {
         number(&self.command(&[&["push", "--json", "--to", to][..], options].concat()), "push")
     }
 
-    /// Pushes many in one call, each a line of JSON.
+    /// Sends a batch of pushes, one per line of JSON, and returns their ids.
     pub fn push_all(&self, lines: &str) -> Vec<u64> {
         let file = std::env::temp_dir().join(unique("pushes"));
         fs::write(&file, lines).expect("write");
@@ -149,30 +149,30 @@ impl Nodes {
         answers.lines().map(|line| number(line, "push")).collect()
     }
 
-    /// How many terminals of a push are in this state.
+    /// Returns the number of terminals for which a push is in `state`.
     pub fn count(&self, push: u64, state: &str) -> u64 {
         number(&self.command(&["status", "--json", &push.to_string()]), state)
     }
 
-    /// Who they are.
+    /// Returns the terminals for which a push is in `state`.
     pub fn listed(&self, push: u64, state: &str) -> BTreeSet<String> {
         let answer = self.command(&["status", "--json", &push.to_string(), "--terminals", state]);
         texts(&answer, "terminals").into_iter().collect()
     }
 
-    /// Nobody disturbs the nodes while this is held.
+    /// Takes a shared lock, which keeps other tests from killing or pausing nodes.
     pub fn steady(&self) -> RwLockReadGuard<'_, Cluster> {
         self.cluster.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The nodes alone; healed when this is dropped.
+    /// Takes exclusive access to the cluster. Dropping the guard heals the cluster.
     pub fn alone(&self) -> Alone<'_> {
         let cluster = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
         Alone { nodes: self, cluster }
     }
 }
 
-/// The right to kill and pause nodes.
+/// Exclusive access to a cluster, which allows a test to kill and pause nodes.
 #[derive(Debug)]
 pub struct Alone<'a> {
     nodes: &'a Nodes,
@@ -180,30 +180,30 @@ pub struct Alone<'a> {
 }
 
 impl Alone<'_> {
-    /// SIGKILL.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, id: u64) {
         self.nodes.runtime.block_on(self.cluster.node(id).kill()).expect("kill");
     }
 
-    /// SIGTERM, and waits until it is done.
+    /// Stops a node with SIGTERM, and waits until it has exited.
     pub fn stop(&mut self, id: u64) {
         self.nodes.runtime.block_on(self.cluster.node(id).stop()).expect("stop");
     }
 
-    /// Starts one that does not run, and waits for nothing.
+    /// Starts a stopped node without waiting for it.
     pub fn begin(&mut self, id: u64) {
         let _inside = self.nodes.runtime.enter();
         self.cluster.node(id).start().expect("start");
     }
 
-    /// SIGSTOP.
+    /// Pauses a node with SIGSTOP.
     pub fn pause(&mut self, id: u64) {
         self.cluster.node(id).pause().expect("pause");
     }
 
-    /// Starts or continues whatever does not run, and waits until every node is ready and decides about terminals.
+    /// Starts or resumes all nodes, and waits until each is ready and no longer refuses CONNECT as unavailable.
     pub fn heal(&mut self) {
-        // Starting a process needs a runtime around it.
+        // Spawning a process requires a tokio runtime context.
         let inside = self.nodes.runtime.enter();
         self.cluster.heal().expect("heal");
         drop(inside);
@@ -234,7 +234,7 @@ impl DerefMut for Alone<'_> {
 impl Drop for Alone<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // A second panic would hide the first; the next test finds out.
+            // Ignore errors, because a second panic would hide the first. The next test detects a broken cluster.
             let inside = self.nodes.runtime.enter();
             let _ = self.cluster.heal();
             drop(inside);

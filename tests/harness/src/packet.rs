@@ -32,7 +32,7 @@ pub struct Connack {
     pub session_present: bool,
     /// Return code or reason code.
     pub reason: u8,
-    /// Empty before MQTT 5.
+    /// The properties; empty before MQTT 5.
     pub properties: Vec<Property>,
 }
 
@@ -47,9 +47,9 @@ pub struct Publish {
     pub retain: bool,
     /// Topic Name.
     pub topic: String,
-    /// 0 with QoS 0.
+    /// Packet Identifier, or 0 with QoS 0.
     pub id: u16,
-    /// Empty before MQTT 5.
+    /// The properties; empty before MQTT 5.
     pub properties: Vec<Property>,
     /// The payload.
     pub payload: Vec<u8>,
@@ -62,9 +62,9 @@ pub struct Ack {
     pub kind: u8,
     /// Packet identifier.
     pub id: u16,
-    /// 0 where it is left out.
+    /// The reason code, or 0 if it is omitted.
     pub reason: u8,
-    /// Empty before MQTT 5.
+    /// The properties; empty before MQTT 5.
     pub properties: Vec<Property>,
 }
 
@@ -75,18 +75,18 @@ pub struct Suback {
     pub kind: u8,
     /// Packet identifier.
     pub id: u16,
-    /// One each; none in UNSUBACK before MQTT 5.
+    /// One reason code per topic filter. An UNSUBACK has none before MQTT 5.
     pub reasons: Vec<u8>,
-    /// Empty before MQTT 5.
+    /// The properties; empty before MQTT 5.
     pub properties: Vec<Property>,
 }
 
 /// DISCONNECT or AUTH.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// Why.
+    /// The reason code.
     pub reason: u8,
-    /// With it.
+    /// The properties.
     pub properties: Vec<Property>,
 }
 
@@ -106,10 +106,10 @@ impl Publish {
     }
 }
 
-/// A packet that is not read yet: its first byte, what follows the Remaining Length, and its length in all.
+/// An undecoded packet: its first byte, the bytes after the Remaining Length, and its total length.
 pub type Raw<'a> = (u8, &'a [u8], usize);
 
-/// The first packet in `buffer`; `None` while it is incomplete.
+/// Returns the first packet in `buffer`, or `None` while it is incomplete.
 pub fn split(buffer: &[u8]) -> Result<Option<Raw<'_>>, Wrong> {
     let Some(first) = buffer.first() else { return Ok(None) };
     let mut length = 0usize;
@@ -130,7 +130,7 @@ pub fn split(buffer: &[u8]) -> Result<Option<Raw<'_>>, Wrong> {
 }
 
 impl Packet {
-    /// Reads one, strictly.
+    /// Decodes a packet strictly.
     pub fn read(version: Version, first: u8, body: &[u8]) -> Result<Self, Wrong> {
         let kind = first >> 4;
         let flags = first & 0x0F;
@@ -223,7 +223,7 @@ fn end(kind: u8, bytes: &mut Bytes<'_>) -> Result<Packet, Wrong> {
     Ok(if kind == 14 { Packet::Disconnect(end) } else { Packet::Auth(end) })
 }
 
-/// Table 2-6: which reason codes a server may put into which packet ([MQTT-3.2.2-8], [MQTT-3.4.2-1] and its like).
+/// Checks that a server may send this reason code in this packet (table 2-6, [MQTT-3.2.2-8], [MQTT-3.4.2-1] etc.).
 fn check_reason(version: Version, kind: u8, reason: u8) -> Result<(), Wrong> {
     let allowed: &[u8] = match (version, kind) {
         (Version::V31 | Version::V311, 2) => &[0, 1, 2, 3, 4, 5],

@@ -12,12 +12,12 @@ pub fn installed() -> PathBuf {
     cache.unwrap_or_else(home).join("interop")
 }
 
-/// A script of `interop/`. Cargo runs tests in the directory of their package.
+/// Returns the path of a script in `interop/`. Cargo runs tests in the directory of their package.
 pub fn script(name: &str) -> PathBuf {
     Path::new("interop").join(name)
 }
 
-/// Runs a program that prints `OK name` for each check it passed; these and no others must come, in this order.
+/// Runs a program that prints `OK name` for each passed check, and asserts that the names equal `checks`, in order.
 pub fn passes(program: &Path, arguments: &[String], checks: &[&str]) {
     assert!(program.is_file(), "{} is not installed: run scripts/setup.sh --interop", program.display());
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().expect("run");

@@ -2,7 +2,7 @@
 
 use crate::field::{self, Bytes, Wrong};
 
-/// One property, as it stands in the packet.
+/// One property of a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
     /// Its identifier.
@@ -11,7 +11,7 @@ pub struct Property {
     pub value: Value,
 }
 
-/// A value in the type that its identifier asks for (or not, when a test wants it wrong).
+/// A property's value. A test may deliberately use a type that does not match the identifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A byte.
@@ -70,7 +70,7 @@ ids! {
     SHARED_AVAILABLE = 0x2A;
 }
 
-/// What a server may put into each packet (table 2-4), by packet type.
+/// Returns the properties that a server may send in a packet of type `kind` (table 2-4).
 fn allowed(kind: u8) -> &'static [u32] {
     use id::*;
     match kind {
@@ -131,7 +131,7 @@ fn value(id: u32, bytes: &mut Bytes<'_>) -> Result<Value, Wrong> {
     })
 }
 
-/// Reads the properties of a packet of type `kind`: known, allowed there, and not twice unless they may be.
+/// Reads the properties of a packet of type `kind`. Rejects unknown, misplaced and wrongly repeated properties.
 pub(crate) fn read(kind: u8, bytes: &mut Bytes<'_>) -> Result<Vec<Property>, Wrong> {
     let len = bytes.variable()?;
     let mut inside = Bytes(bytes.take(len as usize)?);
@@ -160,7 +160,7 @@ pub(crate) fn read(kind: u8, bytes: &mut Bytes<'_>) -> Result<Vec<Property>, Wro
     Ok(found)
 }
 
-/// Appends properties with their length in front.
+/// Appends the Property Length and the properties.
 pub fn write(properties: &[Property], out: &mut Vec<u8>) {
     let mut inside = Vec::new();
     for Property { id, value } in properties {
@@ -217,12 +217,12 @@ pub fn user(key: &str, value: &str) -> Property {
     Property { id: id::USER_PROPERTY, value: Value::Pair(key.to_owned(), value.to_owned()) }
 }
 
-/// What properties say.
+/// Looks up values in a list of properties.
 pub trait Properties {
-    /// The first of this id.
+    /// Returns the value of the first property with this identifier.
     fn find(&self, id: u32) -> Option<&Value>;
 
-    /// A number of any width.
+    /// Returns the value of an integer property of any width.
     fn number(&self, id: u32) -> Option<u32> {
         self.find(id).and_then(|value| match value {
             Value::Byte(v) => Some(u32::from(*v)),
@@ -232,7 +232,7 @@ pub trait Properties {
         })
     }
 
-    /// A string.
+    /// Returns the value of a string property.
     fn text(&self, id: u32) -> Option<&str> {
         self.find(id).and_then(|value| if let Value::Text(v) = value { Some(v.as_str()) } else { None })
     }

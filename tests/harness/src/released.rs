@@ -1,7 +1,7 @@
 //! The programs of earlier releases, for tests that run two releases side by side.
 //!
-//! The repository holds no executable. `CARILLON_RELEASED` names a directory with `COMMIT/carillon` or `COMMIT/carillon.xz`
-//! for each release; `scripts/released-programs.sh` builds one from git history.
+//! The repository holds no executable. `CARILLON_RELEASED` names a directory with `COMMIT/carillon` or
+//! `COMMIT/carillon.xz` for each release; `scripts/released-programs.sh` builds one from git history.
 
 use std::{
     env, fs,
@@ -16,11 +16,11 @@ use anyhow::{Context, Result, bail, ensure};
 /// Where each release keeps its test data, in a folder named after its commit.
 pub const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 
-/// The programs of all releases, the oldest first. Without `CARILLON_RELEASED` there are none, and a notice is printed; with
-/// it, a missing release is an error.
+/// Returns the programs of all releases, oldest first. Without `CARILLON_RELEASED`, prints a notice and returns none.
+/// With it, a missing release is an error.
 pub fn all() -> Result<Vec<PathBuf>> {
     let Some(programs) = env::var_os("CARILLON_RELEASED").filter(|path| !path.is_empty()) else {
-        // Written past the test harness, which hides what a passing test prints.
+        // Write to stderr directly, because libtest captures what a passing test prints with `eprintln!`.
         let notice = "skipped: tests that need a released program (CARILLON_RELEASED is not set; see docs/internals/testing.md)";
         writeln!(io::stderr(), "{notice}")?;
         return Ok(Vec::new());
@@ -45,7 +45,7 @@ pub fn second() -> Result<Option<PathBuf>> {
     Ok(all()?.into_iter().nth(1))
 }
 
-/// A packed program is unpacked once, below the target directory.
+/// Returns a release's program. A compressed one is unpacked once, into the target directory.
 fn find(folder: &Path, release: &str) -> Result<PathBuf> {
     let plain = folder.join("carillon");
     let packed = folder.join("carillon.xz");
@@ -67,7 +67,7 @@ fn find(folder: &Path, release: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Under another name first: tests that start at once never run half a program.
+/// Unpacks under a temporary name first, so that concurrent tests never run a partial program.
 fn unpack(packed: &Path, program: &Path) -> Result<()> {
     let partial = program.with_extension(format!("{}-{:?}", std::process::id(), std::thread::current().id()));
     let status = Command::new("xz")
@@ -82,7 +82,7 @@ fn unpack(packed: &Path, program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What `carillon --version` says: `carillon 0.1.0`, as numbers.
+/// Parses the output of `carillon --version`, such as `carillon 0.1.0`, into numbers.
 fn version(program: &Path) -> Result<Vec<u32>> {
     let output = Command::new(program).arg("--version").output();
     let why = match output {
@@ -101,7 +101,7 @@ fn version(program: &Path) -> Result<Vec<u32>> {
     )
 }
 
-/// Of the build that this program is part of.
+/// Returns the Cargo target directory that contains this program.
 fn target_directory() -> Result<PathBuf> {
     let profile = profile_directory()?;
     Ok(profile.parent().context("this program is not inside a Cargo target directory")?.to_owned())

@@ -13,8 +13,7 @@ use crate::cluster::{Ports, find_binary};
 
 const START_LIMIT: Duration = Duration::from_secs(60);
 
-/// Ends the server when the test binary ends, however it does: then its end of the pipe closes. Destructors of statics
-/// do not run.
+/// Kills the server when the test binary exits in any way and so closes the pipe. Destructors of statics do not run.
 const GUARD: &str = r#"
 trap "" INT
 dir=$1; shift
@@ -33,7 +32,7 @@ pub struct Server {
     pub mqtt: SocketAddr,
     /// MQTT over WebSocket.
     pub ws: SocketAddr,
-    /// gRPC and HTTP/JSON, in clear.
+    /// gRPC and HTTP/JSON, without TLS.
     pub api: SocketAddr,
     /// Health and metrics.
     pub http: SocketAddr,
@@ -42,13 +41,13 @@ pub struct Server {
     _guard: (Child, ChildStdin),
 }
 
-/// The server of this test binary; started by the first that asks.
+/// Returns the shared server of this test binary, and starts it on the first call.
 pub fn server() -> &'static Server {
     static SERVER: OnceLock<Server> = OnceLock::new();
     SERVER.get_or_init(Server::start)
 }
 
-/// Where the server of this test binary speaks MQTT.
+/// Returns the MQTT address of the shared server.
 pub fn mqtt() -> SocketAddr {
     server().mqtt
 }
@@ -97,7 +96,7 @@ impl Server {
         server
     }
 
-    /// Until it answers CONNECT, and has a token for its administrator.
+    /// Waits until the server accepts a CONNECT and has written the administrator's token.
     fn wait(&self) {
         let deadline = Instant::now() + START_LIMIT;
         while TcpStream::connect(self.mqtt).is_err() {
@@ -115,12 +114,12 @@ impl Server {
         }
     }
 
-    /// Everything it printed.
+    /// Returns everything that the server has printed.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.join("log")).unwrap_or_default()
     }
 
-    /// What `carillon ARGUMENTS` prints when it speaks to this server as its administrator.
+    /// Runs `carillon ARGUMENTS` as the administrator, asserts success, and returns the standard output.
     pub fn command(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         let error = String::from_utf8_lossy(&output.stderr);
@@ -128,7 +127,7 @@ impl Server {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What becomes of `carillon ARGUMENTS`. It finds the administrator's token as on any machine with a `carillon dev`.
+    /// Runs `carillon ARGUMENTS`, which finds the administrator's token in the data directory of `carillon dev`.
     pub fn run(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(&self.binary);
         command.env("CARILLON_API", self.api.to_string()).env("CARILLON_DATA_DIR", self.dir.join("data"));
@@ -141,22 +140,22 @@ impl Server {
     }
 }
 
-/// A credential for a terminal: what it gives as password (its user name is the app, `default`).
+/// Issues a credential, which the terminal sends as its password. Its user name is the app, `default`.
 pub fn credential(terminal: &str) -> String {
     credential_with(terminal, &[])
 }
 
-/// The same, with options of `carillon terminal credential`.
+/// Like `credential`, with options of `carillon terminal credential`.
 pub fn credential_with(terminal: &str, options: &[&str]) -> String {
     let answer = server().command(&[&["terminal", "credential", terminal, "--json"], options].concat());
     let (_, token) = answer.split_once("\"token\":").expect("the response contains a token");
     token.split('"').nth(1).expect("a string").to_owned()
 }
 
-/// An empty directory of this process.
+/// Creates a fresh temporary directory for this process, with an empty `data` directory in it.
 pub fn scratch(name: &str) -> PathBuf {
     let dir = std::env::temp_dir().join(format!("carillon-conformance-{name}-{}", std::process::id()));
-    // Left by an earlier process with this id, or not there.
+    // An earlier process with the same id may have left the directory behind.
     let _ = fs::remove_dir_all(&dir);
     fs::create_dir_all(dir.join("data")).expect("a directory");
     dir

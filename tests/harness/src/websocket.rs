@@ -12,24 +12,24 @@ use crate::client::{LIMIT, Stream};
 pub const TEXT: u8 = 1;
 /// A binary frame.
 pub const BINARY: u8 = 2;
-/// More of the last one.
+/// A continuation frame.
 pub const CONTINUATION: u8 = 0;
-/// Ping.
+/// A ping frame.
 pub const PING: u8 = 9;
 
-/// A connection after its handshake.
+/// A WebSocket connection after its handshake.
 #[derive(Debug)]
 pub struct WebSocket {
     stream: TcpStream,
     raw: Vec<u8>,
-    /// Pongs that came.
+    /// The number of pongs received.
     pub pongs: usize,
-    /// Pings that came, each of which got its pong.
+    /// The number of pings received, each of which was answered with a pong.
     pub pings: usize,
 }
 
 impl WebSocket {
-    /// Asks for `path` with these subprotocols; the answer's head, and the connection if it was switched.
+    /// Requests an upgrade at `path`. Returns the response head, and the connection if the server switched protocols.
     pub fn ask(address: SocketAddr, path: &str, protocols: &str) -> (String, Option<Self>) {
         let mut stream = TcpStream::connect_timeout(&address, LIMIT).expect("connect");
         stream.set_read_timeout(Some(LIMIT)).expect("a deadline");
@@ -49,7 +49,7 @@ impl WebSocket {
         (head, switched.then(|| Self { stream, raw: Vec::new(), pongs: 0, pings: 0 }))
     }
 
-    /// A connection on the path and with the subprotocol that the product has.
+    /// Connects to the path `/mqtt` with the subprotocol `mqtt`.
     pub fn open(address: SocketAddr) -> Self {
         let (head, socket) = Self::ask(address, "/mqtt", "mqtt");
         socket.unwrap_or_else(|| panic!("refused: {head}"))
@@ -69,13 +69,13 @@ impl WebSocket {
                 out.extend((len as u64).to_be_bytes());
             }
         }
-        // A mask there must be; of zeros it changes nothing.
+        // A client must mask its frames, and a zero mask leaves the payload unchanged.
         out.extend([0; 4]);
         out.extend(payload);
         self.stream.write_all(&out)
     }
 
-    /// Takes a whole frame out of what was read.
+    /// Removes the first complete frame from the buffer, and returns its opcode and payload.
     fn unframe(&mut self) -> Option<(u8, Vec<u8>)> {
         let first = *self.raw.first()?;
         let short = *self.raw.get(1)?;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _, path::Path}
 use super::Node;
 
 impl Node {
-    /// The length of all files in its data directory, each counted once however many links it has.
+    /// Returns the total length of the files in the data directory. Hard links to one file count once.
     pub fn disk_bytes(&self) -> u64 {
         let mut by_inode = BTreeMap::new();
         add_files(&self.data_dir(), &mut by_inode);
@@ -13,7 +13,7 @@ impl Node {
     }
 }
 
-/// Skips what the node removes meanwhile.
+/// Skips files that the node removes during the walk.
 fn add_files(dir: &Path, by_inode: &mut BTreeMap<u64, u64>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         match entry.metadata() {

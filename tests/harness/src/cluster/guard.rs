@@ -5,7 +5,7 @@ use std::{path::Path, process::Stdio};
 use anyhow::{Context, Result};
 use tokio::process::{Child, Command};
 
-/// Waits until its input ends, which happens however this process does.
+/// Waits for the end of its input, which comes however this process exits, and then kills the nodes.
 const SCRIPT: &str = r#"
 trap "" INT TERM
 cat >/dev/null
@@ -14,7 +14,7 @@ for file in "$1"/*/pid; do
 done 2>/dev/null
 "#;
 
-/// While this lives, it knows the processes below `dir` by the file `pid` of each.
+/// Starts the guard process, which finds the nodes by the `pid` files in the subdirectories of `dir`.
 pub(super) fn watch(dir: &Path) -> Result<Child> {
     let mut command = Command::new("sh");
     command.args(["-c", SCRIPT, "sh"]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::null());

@@ -21,42 +21,42 @@ pub use node::{Listeners, Node};
 pub use operator::wait_until;
 pub use ports::Ports;
 
-/// A node must answer at all within this.
+/// How long a started node may take to become live.
 const LIVE_LIMIT: Duration = Duration::from_secs(30);
-/// Every node must be ready within this after the last of them was started or continued.
+/// How long a node may take to become ready after the last node was started or resumed.
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// How a cluster begins.
+/// The initial configuration of a cluster.
 #[derive(Clone, Debug)]
 pub struct Setup<'a> {
     /// The program that all nodes run, and that bootstraps the cluster.
     pub binary: PathBuf,
-    /// Nodes that keep the log; they serve terminals too.
+    /// The number of control nodes, which also serve terminals.
     pub control: u64,
-    /// Nodes that only serve terminals.
+    /// The number of nodes with only the edge role.
     pub edges: u64,
-    /// How terminals get in.
+    /// The ways in which terminals can connect.
     pub listeners: Listeners,
-    /// More settings (TOML) for every node, of sections that a node's config does not have yet.
+    /// Additional TOML settings for every node, in sections that its config does not have yet.
     pub settings: &'a str,
 }
 
 /// The nodes under test. Dropping it kills them.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Those in service. Ids count from 1: first the control nodes, then the edges, then those that were added.
+    /// The nodes in service. Ids count from 1: first the control nodes, then the edges, then nodes added later.
     pub nodes: Vec<Node>,
-    /// Machines for control nodes that are no members: they do not run, and have no data.
+    /// Machines for control nodes that are not members. They do not run, and have no data.
     pub spares: Vec<Node>,
     /// The node on which the cluster was bootstrapped, or last restored or recovered.
     pub founder: u64,
-    /// Of the API's callers: all scopes.
+    /// An API token with all scopes.
     pub admin_token: String,
-    /// What the chaos run pushes with instead, once there is one.
+    /// The token with which a chaos run pushes instead of `admin_token`, once it has been issued.
     pub send_token: Option<String>,
     /// The CA certificate, as PEM.
     pub ca: Vec<u8>,
-    /// Between the nodes, if they have one of their own.
+    /// The simulated network between the nodes, if there is one.
     pub network: Option<Network>,
     binary: PathBuf,
     dir: PathBuf,
@@ -69,12 +69,12 @@ impl Cluster {
         Self::start_with(dir, control, edges, Listeners::default()).await
     }
 
-    /// The same with other doors for terminals.
+    /// Like `start`, with other listeners for terminals.
     pub async fn start_with(dir: &Path, control: u64, edges: u64, listeners: Listeners) -> Result<Self> {
         Self::start_tuned(dir, control, edges, listeners, "").await
     }
 
-    /// The same with more settings (TOML) for every node, of sections that a node's config does not have yet.
+    /// Like `start_with`, with additional TOML settings in sections that a node's config does not have yet.
     pub async fn start_tuned(
         dir: &Path,
         control: u64,
@@ -86,12 +86,12 @@ impl Cluster {
         Self::start_from(dir, &Setup { binary, control, edges, listeners, settings }).await
     }
 
-    /// Certificates, configs and directories; no node runs yet.
+    /// Creates the certificates, configs and directories, but starts no node.
     pub async fn prepare(dir: &Path, setup: &Setup<'_>) -> Result<Self> {
         Self::prepare_in(dir, setup, None).await
     }
 
-    /// The same with a network of its own, if there is one.
+    /// Like `prepare`, but places the nodes in `network` if one is given.
     pub async fn prepare_in(dir: &Path, setup: &Setup<'_>, network: Option<Network>) -> Result<Self> {
         fs::create_dir_all(dir)?;
         let dir = dir.canonicalize()?;
@@ -129,14 +129,14 @@ impl Cluster {
         self.wait_ready().await
     }
 
-    /// Adds a control node while the others work; it is a voter when this returns. Answers its id.
+    /// Adds a control node to the running cluster, and returns its id once it is a voter.
     pub async fn add_control(&mut self, setup: &Setup<'_>) -> Result<u64> {
         let id = self.start_control(setup).await?;
         self.make_member(&setup.binary, id).await?;
         Ok(id)
     }
 
-    /// Starts another control node, which is no member yet. Answers its id.
+    /// Starts another control node, which is not a member yet, and returns its id.
     pub async fn start_control(&mut self, setup: &Setup<'_>) -> Result<u64> {
         let mut node = self.prepare_control(setup).await?;
         let id = node.id;
@@ -146,7 +146,7 @@ impl Cluster {
         Ok(id)
     }
 
-    /// The files of a control node with the next id. No other node has it among its seeds.
+    /// Creates the files of a control node with the next id. No other node has it among its seeds.
     async fn prepare_control(&self, setup: &Setup<'_>) -> Result<Node> {
         let id = self.machines().count() as u64 + 1;
         let mut node = new_node(id, true, &setup.binary, &self.dir, self.network.as_ref())?;
@@ -163,14 +163,14 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Adds a started control node, and lets it vote once it has caught up.
+    /// Adds a started control node to the cluster, and promotes it to voter once it has caught up.
     pub async fn make_member(&self, binary: &Path, id: u64) -> Result<()> {
         let node = self.nodes.iter().find(|node| node.id == id).context("no such node")?;
         self.operate(binary, &["add", "--node", &node.described()]).await?;
         self.operate(binary, &["promote", &id.to_string()]).await
     }
 
-    /// `carillon cluster ARGUMENTS`, as the administrator.
+    /// Runs `carillon cluster ARGUMENTS` as the administrator.
     pub async fn operate(&self, binary: &Path, arguments: &[&str]) -> Result<()> {
         let mut command = Command::new(binary);
         command.arg("cluster").args(arguments).args(["--api", &api_of(&self.nodes[0])]);
@@ -178,17 +178,17 @@ impl Cluster {
         run(command).await.map(drop)
     }
 
-    /// What carries the packets between the nodes.
+    /// Returns the switch of the simulated network.
     pub fn switch(&self) -> Result<&Switch> {
         Ok(self.network.as_ref().context("the nodes have no network of their own")?.switch())
     }
 
-    /// The node of this id.
+    /// Returns the node with this id. Panics if it is not in service.
     pub fn node(&mut self, id: u64) -> &mut Node {
         self.nodes.iter_mut().find(|node| node.id == id).expect("the node is in service")
     }
 
-    /// Starts or continues every node that does not run.
+    /// Starts every stopped node, and resumes every paused one.
     pub fn heal(&mut self) -> Result<()> {
         for node in &mut self.nodes {
             node.check_alive()?;
@@ -200,12 +200,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Until every node says that it is ready.
+    /// Waits until every node reports that it is ready.
     pub async fn wait_ready(&mut self) -> Result<()> {
         self.wait_all("/readyz", READY_LIMIT).await
     }
 
-    /// Stops every node; they must do it with success.
+    /// Stops every node, and fails unless all exit successfully.
     pub async fn stop(mut self) -> Result<()> {
         for node in &mut self.nodes {
             node.stop().await?;
@@ -213,7 +213,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lines of any node's log that no run may leave: panics.
+    /// Returns the lines of all nodes' logs that report a panic.
     pub fn panics(&self) -> Result<Vec<String>> {
         let mut found = Vec::new();
         for node in self.machines().filter(|node| node.log_path().exists()) {
@@ -244,7 +244,7 @@ impl Cluster {
             command.args(["--node", &node.described()]);
         }
         command.arg("--token-out").arg(&token);
-        // Clocks jump by up to 300 days. The first version has no such option, and needs none.
+        // Clock faults jump by up to 300 days. The first release has no such option, and needs none.
         let help = Command::new(binary).args(["cluster", "init", "--help"]).output().await?;
         if String::from_utf8_lossy(&help.stdout).contains("--token-ttl") {
             command.args(["--token-ttl", "366d"]);
@@ -259,7 +259,7 @@ fn api_of(node: &Node) -> String {
     node.at(node.ports.api).to_string()
 }
 
-/// Where nodes find the control group.
+/// The link and API addresses of the control nodes.
 struct Addresses {
     seeds: Vec<String>,
     control_api: Vec<String>,
@@ -302,7 +302,7 @@ fn new_node(id: u64, control: bool, binary: &Path, dir: &Path, network: Option<&
     Ok(node)
 }
 
-/// Gives a node its certificate and its config.
+/// Writes a node's certificate and config.
 async fn equip(node: &Node, addresses: &Addresses, certs: &Path, setup: &Setup<'_>) -> Result<()> {
     certify(&setup.binary, node, certs).await?;
     addresses.configure(node, certs, setup)
@@ -321,14 +321,14 @@ async fn certificate(binary: &Path, kind: &str, arguments: &[&str], out: &Path) 
     run(command).await.map(drop)
 }
 
-/// Returns what the command prints.
+/// Runs a command that must succeed, and returns its standard output.
 async fn run(mut command: Command) -> Result<String> {
     let output = command.kill_on_drop(true).output().await.with_context(|| format!("{command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// `CARILLON`, or the binary that was built beside this program.
+/// Returns the path in `CARILLON`, or else the binary that was built beside this program.
 pub fn find_binary() -> Result<PathBuf> {
     if let Some(path) = env::var_os("CARILLON") {
         return Ok(path.into());

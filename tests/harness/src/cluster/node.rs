@@ -26,27 +26,27 @@ use crate::{
 };
 
 const POLL: Duration = Duration::from_millis(20);
-/// A node asked to stop is killed after this, and that is a failure.
+/// A node that has not exited this long after SIGTERM is killed, and `stop` fails.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Certificates are renewed every 20 seconds.
+/// TLS settings with which certificates are renewed every 20 seconds.
 const RENEWAL: &str = "renew = true\nlifetime = \"1m\"\n";
 
 /// A node of the cluster under test.
 #[derive(Debug)]
 pub struct Node {
-    /// Its id, from 1.
+    /// The node id, from 1.
     pub id: u64,
-    /// Whether it keeps the log (all nodes serve terminals).
+    /// Whether the node has the control role. All nodes serve terminals.
     pub control: bool,
-    /// Whether the configs of all nodes name it, so that they find it without a leader's help.
+    /// Whether all configs list this node as a seed, so that the others find it without a leader's help.
     pub is_seed: bool,
     /// Whether its certificates come from `carillon setup` or `carillon join`, and are renewed automatically.
     pub renews: bool,
-    /// Where it listens.
+    /// The ports of the node's listeners.
     pub ports: Ports,
-    /// Sections that released programs would refuse. They are in the config while the node runs the program under test.
+    /// Config sections that released programs would refuse. They are present only for the program under test.
     pub unreleased_config: Option<String>,
-    /// Variables for its process, which can also add settings to a section that its config already has.
+    /// Environment variables for the process. They can also add settings to a section that the config already has.
     pub environment: &'static [(&'static str, &'static str)],
     /// The port of a listener for MQTT over TLS, and the file with its certificate and key.
     pub mqtt_tls: Option<(u16, PathBuf)>,
@@ -54,25 +54,25 @@ pub struct Node {
     dir: PathBuf,
     process: Option<Child>,
     paused: bool,
-    /// Without one, it is on this machine's own disk and clocks.
+    /// The simulated machine. Without one, the node uses the real disk and clocks.
     machine: Option<Machine>,
-    /// Without one, it is in this process's network.
+    /// The node's network namespace. Without one, the node shares that of this process.
     place: Option<Place>,
-    /// It met something that may end it: when it does, it is started again, once.
+    /// Whether an injected fault may make the node exit, in which case it is restarted once.
     may_end: bool,
 }
 
-/// How terminals get in, beside MQTT over TCP with a credential.
+/// The ways in which terminals can connect, besides MQTT over TCP with a credential.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Listeners {
-    /// Without credentials too.
+    /// Whether terminals may connect without credentials.
     pub anonymous: bool,
-    /// Over WebSocket too.
+    /// Whether there is a WebSocket listener.
     pub websocket: bool,
 }
 
 impl Node {
-    /// A node that does not run yet; its config is in place once [`Node::write_config`] was called.
+    /// Creates a node that does not run yet. It has no config until [`Node::write_config`] is called.
     pub fn new(id: u64, control: bool, binary: &Path, root: &Path) -> Result<Self> {
         let dir = root.join(format!("node-{id}"));
         fs::create_dir_all(dir.join("data"))?;
@@ -96,32 +96,32 @@ impl Node {
         })
     }
 
-    /// Puts it in a network, before its config is written.
+    /// Assigns a network namespace. Call this before writing the config.
     pub(super) fn place(&mut self, place: Place) {
         self.place = Some(place);
     }
 
-    /// Where it is in the network, if it is in one of its own.
+    /// Returns the node's network namespace, if it has its own.
     pub fn its_place(&self) -> Option<&Place> {
         self.place.as_ref()
     }
 
-    /// The address of all its listeners.
+    /// Returns the IP address of the node's listeners.
     pub fn host(&self) -> Ipv4Addr {
         self.place.as_ref().map_or(Ipv4Addr::LOCALHOST, |place| place.address)
     }
 
-    /// One of its ports, wherever it is.
+    /// Returns the node's socket address with `port`.
     pub fn at(&self, port: u16) -> SocketAddrV4 {
         SocketAddrV4::new(self.host(), port)
     }
 
-    /// `127.0.0.1:port`.
+    /// Returns `127.0.0.1:port`.
     pub fn address(port: u16) -> String {
         format!("127.0.0.1:{port}")
     }
 
-    /// Everything it printed, over all its lives.
+    /// Returns the path of the log, which holds the node's output across all restarts.
     pub fn log_path(&self) -> PathBuf {
         self.dir.join("log")
     }
@@ -131,24 +131,24 @@ impl Node {
         Ok(String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned())
     }
 
-    /// As `carillon cluster` wants a node described.
+    /// Returns the node's description for the `--node` option of `carillon cluster`.
     pub fn described(&self) -> String {
         let Ports { link, api, mqtt, .. } = self.ports;
         let [link, api, mqtt] = [link, api, mqtt].map(|port| self.at(port));
         format!("id={},link={link},api={api},mqtt={mqtt}", self.id)
     }
 
-    /// What it stores.
+    /// Returns the data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.join("data")
     }
 
-    /// Where its certificate and key lie, as `carillon certs node --out` leaves them.
+    /// Returns the directory with the node's certificate and key.
     pub fn certs(&self) -> PathBuf {
         self.dir.join(if self.renews { "tls" } else { "certs" })
     }
 
-    /// The directory with all its files.
+    /// Returns the directory with all of the node's files.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -180,8 +180,8 @@ impl Node {
         Ok(result)
     }
 
-    /// Writes the node's config; `certs` holds the CA, `seeds` are link addresses and `control_api` the gRPC addresses of
-    /// control nodes.
+    /// Writes the node's config. `certs` is the directory of the CA. `seeds` and `control_api` are the link and gRPC
+    /// addresses of control nodes.
     pub fn write_config(
         &self,
         certs: &Path,
@@ -230,19 +230,19 @@ key = "{own}/node.key"
         fs::write(self.dir.join("carillon.toml"), text).context("write a node's config")
     }
 
-    /// Adds sections to its config.
+    /// Appends sections to the config.
     pub fn add_config(&self, text: &str) -> Result<()> {
         let mut file = fs::OpenOptions::new().append(true).open(self.dir.join("carillon.toml"))?;
         writeln!(file, "{text}").context("write a node's config")
     }
 
-    /// Takes back [`Node::add_config`].
+    /// Undoes [`Node::add_config`].
     pub fn remove_config(&self, text: &str) -> Result<()> {
         let path = self.dir.join("carillon.toml");
         fs::write(&path, fs::read_to_string(&path)?.replace(text, "")).context("write a node's config")
     }
 
-    /// From its next start on its disk and clocks can go wrong.
+    /// Gives the node a simulated machine, whose disk and clock faults apply from its next start.
     pub fn equip(&mut self) -> Result<&Machine> {
         if self.machine.is_none() {
             self.machine = Some(Machine::new(&self.dir)?);
@@ -250,24 +250,24 @@ key = "{own}/node.key"
         self.its_machine()
     }
 
-    /// The one it was given.
+    /// Returns the node's simulated machine. Fails if it has none.
     pub fn its_machine(&self) -> Result<&Machine> {
         self.machine.as_ref().with_context(|| format!("node {} has no simulated machine", self.id))
     }
 
-    /// From its next start on its wall clock is ahead (or behind) by so many seconds; those of others stay.
+    /// Shifts only this node's wall clock by `by_s` seconds. See `equip` for when that takes effect.
     pub fn shift_clock(&mut self, by_s: i64) -> Result<()> {
         self.equip()?.set(Trouble::WallClock, by_s * 1_000_000_000)
     }
 
-    /// It is killed, and what it had not synced may be gone. See [`Machine::lose_power`].
+    /// Kills the node, and may discard data that it had not synced. See [`Machine::lose_power`].
     pub async fn lose_power(&mut self, rng: &mut StdRng) -> Result<Loss> {
         self.kill().await?;
         let machine = self.machine.as_mut().context("the node has no simulated machine")?;
         machine.lose_power(rng)
     }
 
-    /// Kills it and deletes its data.
+    /// Kills the node and deletes its data.
     pub async fn empty(&mut self) -> Result<()> {
         self.kill().await?;
         fs::remove_dir_all(self.data_dir())?;
@@ -275,7 +275,7 @@ key = "{own}/node.key"
         self.machine.iter_mut().try_for_each(Machine::sync)
     }
 
-    /// Runs `carillon ARGUMENTS --config FILE --json` on its machine while it is stopped.
+    /// Runs `carillon ARGUMENTS --config FILE --json` on the node's machine. The node must be stopped.
     pub async fn command(&mut self, arguments: &[&str]) -> Result<serde_json::Value> {
         let mut command = self.program();
         command.args(arguments).arg("--config").arg(self.dir.join("carillon.toml")).arg("--json");
@@ -284,7 +284,7 @@ key = "{own}/node.key"
         serde_json::from_str(&printed).with_context(|| format!("carillon {arguments:?} printed {printed:?}"))
     }
 
-    /// Its program, in its network.
+    /// Returns a command that runs the node's binary in the node's network namespace.
     fn program(&self) -> Command {
         let here = || std::process::Command::new(&self.binary);
         self.place.as_ref().map_or_else(here, |place| place.command(&self.binary)).into()
@@ -295,22 +295,22 @@ key = "{own}/node.key"
         self.machine.iter_mut().try_for_each(Machine::tidy)
     }
 
-    /// It met something that may end it: when it does, it is started again, once.
+    /// Allows the node to exit once because of an injected fault. `check_alive` then restarts it.
     pub fn may_end(&mut self) {
         self.may_end = true;
     }
 
-    /// From now on nothing excuses its end.
+    /// Undoes `may_end`, so that any exit is a failure again.
     pub fn must_stay(&mut self) {
         self.may_end = false;
     }
 
-    /// From its next start on it runs another program.
+    /// Sets the binary that the node runs from its next start.
     pub fn set_binary(&mut self, binary: &Path) {
         binary.clone_into(&mut self.binary);
     }
 
-    /// Starts the process; ready only after [`Node::wait_for`].
+    /// Starts the process. Use [`Node::wait_for`] to wait until the node is ready.
     pub fn start(&mut self) -> Result<()> {
         if self.process.is_some() {
             bail!("node {} is running", self.id);
@@ -350,7 +350,7 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// The time that the threads of its process have run, those that have ended too, in steps of 10 ms.
+    /// Returns the CPU time of the process, including threads that have exited, in steps of 10 ms.
     pub fn cpu(&self) -> Result<Duration> {
         let pid = self.process.as_ref().and_then(Child::id).context("the process is gone")?;
         let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
@@ -358,17 +358,17 @@ key = "{own}/node.key"
         Ok(Duration::from_millis(10 * ticks.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
     }
 
-    /// Whether there is a process that can answer (a paused one cannot).
+    /// Returns whether the node has been started and is not paused.
     pub fn is_running(&self) -> bool {
         self.process.is_some() && !self.paused
     }
 
-    /// How the process ended, if it did so without being asked.
+    /// Returns the exit status if the process has exited on its own.
     pub fn ended_by_itself(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.try_wait().ok().flatten()
     }
 
-    /// Fails if it ended by itself without a reason; with one, it is started again.
+    /// Fails if the process has exited on its own, unless `may_end` allowed that, in which case it is restarted.
     pub fn check_alive(&mut self) -> Result<()> {
         let Some(status) = self.ended_by_itself() else { return Ok(()) };
         if !std::mem::take(&mut self.may_end) {
@@ -378,19 +378,19 @@ key = "{own}/node.key"
         self.start()
     }
 
-    /// Waits until it ends by itself.
+    /// Waits until the process exits on its own.
     pub async fn wait_end(&mut self, limit: Duration) -> Result<ExitStatus> {
         let mut child = self.process.take().with_context(|| format!("node {} is not running", self.id))?;
         let ended = timeout(limit, child.wait()).await;
         Ok(ended.with_context(|| format!("node {} is still running after {limit:?}", self.id))??)
     }
 
-    /// SIGKILL, without waiting.
+    /// Sends SIGKILL without waiting.
     pub fn strike(&mut self) -> Result<()> {
         self.process.iter_mut().try_for_each(Child::start_kill).context("kill a node")
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL, and waits until the process has exited.
     pub async fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.process.take() {
             child.kill().await?;
@@ -398,7 +398,7 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// SIGTERM; an error when it does not stop in time or not with success.
+    /// Sends SIGTERM, and fails unless the process exits successfully and in time.
     pub async fn stop(&mut self) -> Result<()> {
         let Some(mut child) = self.process.take() else { return Ok(()) };
         signal(&child, Signal::TERM)?;
@@ -412,19 +412,19 @@ key = "{own}/node.key"
         }
     }
 
-    /// Stops it, starts it, and waits until it is ready.
+    /// Stops and starts the node, and waits until it is ready.
     pub async fn restart(&mut self) -> Result<()> {
         self.stop().await?;
         self.start()?;
         self.wait_for("/readyz", READY_LIMIT).await
     }
 
-    /// SIGHUP.
+    /// Sends SIGHUP.
     pub fn hang_up(&self) -> Result<()> {
         self.process.iter().try_for_each(|child| signal(child, Signal::HUP))
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP.
     pub fn pause(&mut self) -> Result<()> {
         if let Some(child) = &self.process {
             signal(child, Signal::STOP)?;
@@ -433,7 +433,7 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub fn resume(&mut self) -> Result<()> {
         if let Some(child) = &self.process {
             signal(child, Signal::CONT)?;
@@ -442,13 +442,13 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// Waits until it is live and its API takes connections.
+    /// Waits until the node is live and its API accepts connections.
     pub async fn wait_live(&mut self) -> Result<()> {
         self.wait_for("/livez", LIVE_LIMIT).await?;
         self.wait_listening(LIVE_LIMIT).await
     }
 
-    /// Waits until its API takes connections.
+    /// Waits until the node's API accepts connections.
     pub async fn wait_listening(&self, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         while TcpStream::connect(self.at(self.ports.api)).await.is_err() {
@@ -460,19 +460,19 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// What it answers at `path`, status line and headers included.
+    /// Returns the HTTP response for `path`, including the status line and headers.
     pub async fn page(&self, path: &str) -> Result<String> {
         get(self.at(self.ports.http), path).await
     }
 
-    /// What `/metrics` says of this series (a name with its labels); 0 where it is not there.
+    /// Returns the value of a series (a name with its labels) in `/metrics`, or 0 if it is absent.
     pub async fn metric(&self, series: &str) -> Result<f64> {
         let page = get(self.at(self.ports.http), "/metrics").await?;
         let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         value.map_or(Ok(0.0), |value| value.trim().parse().context("a metric's value is not a number"))
     }
 
-    /// Waits until `path` (`/livez`, `/readyz`) answers 200.
+    /// Waits until `path` (`/livez`, `/readyz`) responds with 200.
     pub async fn wait_for(&mut self, path: &str, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         let mut last = String::from("no answer");
@@ -502,7 +502,7 @@ async fn get(address: SocketAddrV4, path: &str) -> Result<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
-    // No page is longer, not even that of the metrics.
+    // This limit exceeds every page, including `/metrics`.
     stream.take(1024 * 1024).read_to_end(&mut answer).await?;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }

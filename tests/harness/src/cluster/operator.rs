@@ -11,18 +11,18 @@ use tokio::{process::Command, time::sleep};
 
 use super::{Addresses, Cluster, Node, Setup, api_of, certificate, certify, run};
 
-/// A command whose outcome is unknown, or that finds no leader, is repeated for this long.
+/// A command whose outcome is unknown, or that finds no leader, is retried for this long.
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
 const EXIT_UNKNOWN: i32 = 3;
 const POLL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Where the nodes and the operator keep their files.
+    /// Returns the directory with the files of the nodes and the operator.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The program of the operator.
+    /// Returns the binary that the operator's commands use.
     pub fn binary(&self) -> &Path {
         &self.binary
     }
@@ -36,7 +36,7 @@ impl Cluster {
     /// Runs `carillon ARGUMENTS --json` as the administrator, and returns the last document that it prints.
     pub async fn command(&self, arguments: &[&str]) -> Result<Value> {
         let deadline = Instant::now() + COMMAND_LIMIT;
-        // One address at a time: the first release takes no list.
+        // Pass one address at a time, because the first release does not accept a list.
         for node in self.nodes.iter().filter(|node| node.is_running()).cycle() {
             let mut command = Command::new(&self.binary);
             command.args(arguments).args(["--json", "--api", &api_of(node)]);
@@ -91,7 +91,7 @@ impl Cluster {
         self.nodes.iter().chain(&self.spares)
     }
 
-    /// Before any node runs: prepares a spare control node, which all nodes have among their seeds.
+    /// Prepares a spare control node, and adds it to the seeds of all nodes. Call this before any node runs.
     pub async fn prepare_spare(&mut self, setup: &Setup<'_>) -> Result<()> {
         let mut spare = self.prepare_control(setup).await?;
         spare.is_seed = true;

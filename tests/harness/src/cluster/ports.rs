@@ -1,6 +1,6 @@
 //! Allocates ports for the listeners of test nodes.
 //!
-//! The ports lie below the range that Linux uses for outgoing connections, so a restarted node finds its ports still free.
+//! The ports lie below the range that Linux uses for outgoing connections, so a restarted node finds them still free.
 //! Test processes run side by side, so each reserves whole blocks of ports until it exits.
 
 use std::{
@@ -76,14 +76,14 @@ impl Reserved {
     }
 }
 
-/// The lock is a socket with an abstract name: like a port, it belongs to a network namespace and is freed when its process exits.
+/// The lock is an abstract socket: like a port, it belongs to a network namespace and is freed when its process exits.
 fn lock_block(first: u16) -> Option<UnixDatagram> {
     let name = unix::SocketAddr::from_abstract_name(format!("carillon-test-ports-{first}")).ok()?;
     UnixDatagram::bind_addr(&name).ok()
 }
 
-/// The probe does not listen. A child that another thread starts meanwhile keeps a copy of it until `exec`, and that copy
-/// would accept connections meant for the server.
+/// The probe does not listen. A child that another thread starts meanwhile keeps a copy of it until `exec`, and that
+/// copy would accept connections meant for the server.
 fn is_free(port: u16) -> bool {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let tcp = TcpSocket::new_v4().and_then(|socket| socket.set_reuseaddr(true).and(socket.bind(address)));

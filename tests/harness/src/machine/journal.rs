@@ -1,9 +1,9 @@
 //! Determines which data is certain to survive a power loss, and which is not, from the journal that the preloaded
 //! library writes. `chaos-tests/sys/src/preload/disk.rs` describes its lines.
 //!
-//! ext4 and xfs journal changes of names in order, so a power loss undoes exactly those after some moment. That moment is
-//! not before the last change that a sync covered: the sync of a file that grew, or of a file or directory whose name or
-//! entries had changed.
+//! ext4 and xfs journal changes of names in order, so a power loss undoes exactly those after some moment. That moment
+//! is not before the last change that a sync covered: the sync of a file that grew, or of a file or directory whose
+//! name or entries had changed.
 //!
 //! A file is synced up to some length. Overwrites below that length are treated as durable.
 
@@ -18,28 +18,28 @@ use anyhow::{Context, Result, bail};
 use rand::{RngExt, rngs::StdRng};
 
 pub(super) type Inode = u64;
-/// Parents come before their children.
+/// The entries of a file system by path. Parents sort before their children.
 pub(super) type Names = BTreeMap<PathBuf, Entry>;
 
-/// What a name stands for.
+/// The file or directory that a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) inode: Inode,
     pub(super) is_directory: bool,
 }
 
-/// A disk at some moment.
+/// The state of a disk at one moment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     pub(super) names: Names,
-    /// How much of each file is synced.
+    /// The synced length of each file.
     pub(super) synced: BTreeMap<Inode, u64>,
-    /// Changes of names that were lost on the way here.
+    /// The number of name changes that the power loss undid.
     pub(super) undone: usize,
 }
 
 impl Disk {
-    /// Everything below this directory, taken as synced.
+    /// Reads the tree below `root`, and treats all of it as synced.
     pub(super) fn as_it_is(root: &Path) -> Result<Self> {
         let mut disk = Self::default();
         walk(root, &mut |path, metadata| {
@@ -51,7 +51,7 @@ impl Disk {
     }
 }
 
-/// Calls `each` with everything below a directory, and with itself.
+/// Calls `each` for `path` and everything below it.
 pub(super) fn walk(path: &Path, each: &mut impl FnMut(&Path, &fs::Metadata)) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
     each(path, &metadata);
@@ -72,7 +72,7 @@ enum Change {
 }
 
 impl Change {
-    /// The names whose files and directories it touches.
+    /// Returns the paths that the change affects.
     fn paths(&self) -> Vec<&Path> {
         match self {
             Self::Add(path, _) | Self::Remove(path) => vec![path],
@@ -109,31 +109,31 @@ impl Change {
 #[derive(Clone, Debug, Default)]
 struct Content {
     synced: u64,
-    /// Writes since, by position in the journal, and where they ended.
+    /// The unsynced writes, each as its journal position and its end offset in the file.
     written: Vec<(u64, u64)>,
-    /// A sync failed: the system forgets that anything is to be written, and no later one helps.
+    /// Whether a sync has failed. The kernel then marks the pages clean, so no later sync writes them.
     is_lost: bool,
-    /// When its name, or one of its entries, changed.
+    /// The journal positions at which the inode's name, or one of its directory entries, changed.
     renamed: Vec<u64>,
 }
 
-/// Follows a journal as it grows.
+/// Reads a journal incrementally, and tracks which data and names are durable.
 #[derive(Debug)]
 pub(super) struct Reader {
-    /// So much of it was read.
+    /// The number of journal bytes that have been read.
     pub(super) position: u64,
-    /// Before the first of `changes`, and after the last.
+    /// The names before the first of `changes`. `now` holds the names after the last.
     settled: Names,
     now: Names,
     contents: BTreeMap<Inode, Content>,
-    /// By position in the journal.
+    /// The name changes that are not in `settled` yet, with their journal positions.
     changes: Vec<(u64, Change)>,
-    /// So many of them survive whatever happens.
+    /// The number of leading `changes` that are durable.
     certain: usize,
 }
 
 impl Reader {
-    /// Of a disk as it was when its journal was empty.
+    /// Creates a reader for an empty journal, starting from the state `disk`.
     pub(super) fn new(disk: &Disk) -> Self {
         let content =
             |(inode, synced): (&Inode, &u64)| (*inode, Content { synced: *synced, ..Default::default() });
@@ -143,10 +143,10 @@ impl Reader {
         Self { position: 0, settled, now, contents, changes: Vec::new(), certain: 0 }
     }
 
-    /// Takes in what follows in the journal.
+    /// Processes `more`, the journal's text from `position` on.
     pub(super) fn read(&mut self, more: &str) -> Result<()> {
         for line in more.split_inclusive('\n') {
-            // The node may be writing the last one, or was killed while it did.
+            // The last line is incomplete if the node is still writing it, or was killed meanwhile.
             let Some(complete) = line.strip_suffix('\n') else { break };
             self.take(self.position, complete).with_context(|| format!("the line {complete:?}"))?;
             self.position += line.len() as u64;
@@ -156,7 +156,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Takes in the names that there truly are: a node that is killed in a call has made a change, and not written it down.
+    /// Reconciles the state with the actual `names`: a killed node may have made a change without journalling it.
     pub(super) fn complete(&mut self, names: &Names) {
         let position = self.position.saturating_sub(1);
         let known: BTreeSet<_> = self.now.values().map(|entry| entry.inode).collect();
@@ -172,7 +172,7 @@ impl Reader {
         gone.into_iter().rev().for_each(|path| self.change(position, Change::Remove(path)));
     }
 
-    /// What a power loss may leave, or bring back.
+    /// Returns the inodes that may exist after a power loss, including removed ones that it could restore.
     pub(super) fn needed(&self) -> BTreeSet<Inode> {
         let added = self.changes.iter().filter_map(|(_, change)| match change {
             Change::Add(_, entry) => Some(entry),
@@ -241,7 +241,7 @@ impl Reader {
             content.synced = content.synced.max(end.unwrap_or(0));
         }
         let renamed = content.renamed.iter().rev().find(|at| **at < upto).map(|at| at + 1);
-        // The new length is in the system's journal behind all that happened until then.
+        // The file system journals the new length after all earlier changes, so those are durable too.
         let safe_upto = if end.is_some() { upto } else { renamed.unwrap_or(0) };
         self.certain = self.certain.max(self.changes.partition_point(|(at, _)| *at < safe_upto));
         Ok(())
@@ -253,7 +253,7 @@ impl Reader {
         Ok(())
     }
 
-    /// After what was read, and a power loss.
+    /// Returns a random state that a power loss could leave at the current position.
     pub(super) fn left(&self, rng: &mut StdRng) -> Disk {
         let mut names = self.settled.clone();
         let kept = rng.random_range(0..=self.changes.len());
@@ -263,7 +263,7 @@ impl Reader {
     }
 }
 
-/// Without doubled slashes.
+/// Removes repeated slashes.
 fn normal(path: &str) -> PathBuf {
     Path::new(path).components().collect()
 }
@@ -281,7 +281,7 @@ mod tests {
         reader
     }
 
-    /// Everything that may be left, over many seeds: each name with the synced length of its file.
+    /// Returns the distinct outcomes of a power loss over many seeds, each as paths with their synced lengths.
     fn outcomes(journal: &str) -> Vec<Vec<(String, u64)>> {
         let outcome = |seed| {
             let disk = reader(journal).left(&mut StdRng::seed_from_u64(seed));
@@ -294,7 +294,7 @@ mod tests {
         all
     }
 
-    /// The position behind so many lines.
+    /// Returns the position after the first `lines` lines.
     fn behind(journal: &str, lines: usize) -> usize {
         journal.split_inclusive('\n').take(lines).map(str::len).sum()
     }

@@ -33,7 +33,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// For a node that keeps its data in `dir/data` and does not run yet.
+    /// Creates the machine of a node that keeps its data in `dir/data` and does not run yet.
     pub fn new(dir: &Path) -> Result<Self> {
         let machine = dir.join("machine");
         let data = dir.join("data");
@@ -48,7 +48,7 @@ impl Machine {
         Ok(Self { control, library, data, journal, removed, reader })
     }
 
-    /// What a node needs in its environment to run on it.
+    /// Returns the environment variables that make a process run on this machine.
     pub fn environment(&self) -> [(&'static str, &Path); 5] {
         [
             ("LD_PRELOAD", &self.library),
@@ -59,22 +59,22 @@ impl Machine {
         ]
     }
 
-    /// From now on this is so wrong; 0 is not at all.
+    /// Sets the magnitude of a fault, in the unit that its variant documents. 0 turns the fault off.
     pub fn set(&self, trouble: Trouble, how: i64) -> Result<()> {
         self.control.set(trouble, how).context("write to the control page of a node's machine")
     }
 
-    /// How wrong it is.
+    /// Returns the current magnitude of a fault.
     pub fn how(&self, trouble: Trouble) -> Result<i64> {
         self.control.how(trouble).context("read the control page of a node's machine")
     }
 
-    /// How often the node met it.
+    /// Returns how often a fault has affected the node.
     pub fn met(&self, trouble: Trouble) -> Result<i64> {
         self.control.met(trouble).context("read the control page of a node's machine")
     }
 
-    /// After the node was killed: its disk is as a power loss at that moment may have left it.
+    /// Rewrites the disk to a state that a power loss could have left. Call this after killing the node.
     pub fn lose_power(&mut self, rng: &mut StdRng) -> Result<Loss> {
         self.read_journal()?;
         let left = self.reader.left(rng);
@@ -83,14 +83,14 @@ impl Machine {
         Ok(loss)
     }
 
-    /// While the node does not run: the disk counts as synced, with whatever other programs did to it.
+    /// Treats the disk as synced, including the changes of other programs. The node must not be running.
     pub fn sync(&mut self) -> Result<()> {
         fs::write(&self.journal, "")?;
         self.reader = Reader::new(&Disk::as_it_is(&self.data)?);
         Ok(())
     }
 
-    /// Before the node starts: takes in what it did last and could not write down, or not to the end of the line.
+    /// Drops the journal's incomplete last line, and records unjournalled changes. Call this before the node starts.
     pub fn prepare(&mut self) -> Result<()> {
         self.read_journal()?;
         File::options().write(true).open(&self.journal)?.set_len(self.reader.position)?;
@@ -99,9 +99,9 @@ impl Machine {
         Ok(())
     }
 
-    /// Gives up the removed files that no power loss can bring back. The node may run.
+    /// Deletes the removed files that no power loss can restore. The node may be running.
     pub fn tidy(&mut self) -> Result<()> {
-        // In this order: the journal then knows of each.
+        // List the files before reading the journal, so that the journal covers each of them.
         let removed = fs::read_dir(&self.removed)?.collect::<io::Result<Vec<_>>>()?;
         self.read_journal()?;
         let needed = self.reader.needed();

@@ -21,19 +21,19 @@ use super::journal::{Disk, Inode, walk};
 
 const PAGE: usize = 4_096;
 
-/// What it took.
+/// The effect of a power loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Files of which something is gone.
+    /// The number of files that had unsynced data.
     pub files: usize,
-    /// Bytes that were written and not synced; some may have survived.
+    /// The number of unsynced bytes, some of which may have survived.
     pub bytes: u64,
-    /// Files made, renamed and removed that were not, in the end.
+    /// The number of creations, renames and removals that were undone.
     pub names: usize,
 }
 
 impl Loss {
-    /// With that of another machine.
+    /// Returns the sum of two losses.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -59,8 +59,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Puts a directory in the place of `data` that holds what is left of it. Removed files lie in `removed`, and are gone
-/// afterwards.
+/// Replaces `data` with the state `left`. `removed` holds the files that the node had removed, and is emptied.
 pub(super) fn rebuild(data: &Path, removed: &Path, left: &Disk, rng: &mut StdRng) -> Result<Loss> {
     let sources = sources(&[data, removed])?;
     let after = data.with_extension("after");
@@ -71,7 +70,7 @@ pub(super) fn rebuild(data: &Path, removed: &Path, left: &Disk, rng: &mut StdRng
         let source = sources.get(&entry.inode);
         if entry.is_directory {
             fs::create_dir(&target)?;
-            // The inode of a removed one may be a file's by now.
+            // The inode of a removed directory may have been reused for a file.
             if let Some(source) = source.filter(|source| source.is_dir()) {
                 fs::set_permissions(&target, fs::metadata(source)?.permissions())?;
             }
@@ -81,7 +80,7 @@ pub(super) fn rebuild(data: &Path, removed: &Path, left: &Disk, rng: &mut StdRng
             let source = source.with_context(|| format!("nothing is left of {}", path.display()))?;
             let synced = left.synced.get(&entry.inode).copied().unwrap_or(0);
             let at_risk = fs::metadata(source)?.len().saturating_sub(synced);
-            // It stays the file that it was: a node can tell that from a copy.
+            // A hard link keeps the inode, by which a node tells the original file from a copy.
             fs::hard_link(source, &target)?;
             if at_risk > 0 {
                 fs::write(&target, torn(fs::read(source)?, usize::try_from(synced)?, rng))?;
@@ -97,7 +96,7 @@ pub(super) fn rebuild(data: &Path, removed: &Path, left: &Disk, rng: &mut StdRng
     Ok(loss)
 }
 
-/// Where the files and directories of these are now, by inode.
+/// Returns the current path of each inode below `roots`.
 fn sources(roots: &[&Path]) -> Result<BTreeMap<Inode, PathBuf>> {
     let mut found = BTreeMap::new();
     for root in roots {
@@ -106,7 +105,7 @@ fn sources(roots: &[&Path]) -> Result<BTreeMap<Inode, PathBuf>> {
     Ok(found)
 }
 
-/// What is left of a file: all that was synced, and of the rest nothing, zeroes, or some pages.
+/// Keeps the synced bytes of a file. The rest is truncated, zeroed, or zeroed in random pages.
 fn torn(mut bytes: Vec<u8>, synced: usize, rng: &mut StdRng) -> Vec<u8> {
     match rng.random_range(0..3) {
         0 => bytes.truncate(synced),

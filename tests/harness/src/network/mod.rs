@@ -24,15 +24,15 @@ pub use self::{
     switch::{Line, Switch},
 };
 
-/// Set in a process that is in its own namespace.
+/// The environment variable that marks a process that has entered its own namespace.
 const ENTERED: &str = "CARILLON_CHAOS_NETWORK";
-/// As the last part of its address: this process, which runs the terminals and back-ends.
+/// The last byte of the address of this process, which runs the terminals and back-ends.
 const HARNESS: u8 = 254;
-/// What every device begins with.
+/// The initial MTU of every device.
 const MTU: u32 = 1_500;
 const DEVICE: &str = "/dev/net/tun";
 
-/// Goes on as the same program in a network namespace of its own. Returns if it is there already, or why it cannot be.
+/// Re-executes this program in its own network namespace. Returns `Ok` only if the process is already there.
 pub fn enter() -> Result<()> {
     if env::var_os(ENTERED).is_some() {
         return Ok(());
@@ -52,7 +52,7 @@ pub fn enter() -> Result<()> {
     Err(error).context("start again in a network namespace")
 }
 
-/// Whether this process may make a [`Network`].
+/// Returns whether this process is in its own namespace, which a [`Network`] requires.
 pub fn is_entered() -> bool {
     env::var_os(ENTERED).is_some()
 }
@@ -64,7 +64,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// One with this process in it. The seed decides which packets are lost.
+    /// Creates a network that contains only this process. The seed decides which packets are lost.
     pub fn new(seed: u64) -> Result<Self> {
         ensure!(
             is_entered(),
@@ -79,12 +79,12 @@ impl Network {
         Ok(network)
     }
 
-    /// What carries the packets.
+    /// Returns the switch that forwards the packets.
     pub fn switch(&self) -> &Switch {
         &self.switch
     }
 
-    /// A place for this node.
+    /// Creates a namespace for `node`, and connects it to the switch.
     pub fn join(&self, node: u64) -> Result<Place> {
         let node =
             u8::try_from(node).ok().filter(|node| (1..HARNESS).contains(node)).context("a node's number")?;
@@ -96,7 +96,7 @@ impl Network {
         Ok(place)
     }
 
-    /// A new device whose packets the switch carries.
+    /// Creates a TUN device that is connected to the switch, and returns its name.
     fn connect(&self, member: u8) -> Result<String> {
         let name = if member == HARNESS { "harness".to_owned() } else { format!("node{member}") };
         let device =
@@ -114,12 +114,12 @@ impl Drop for Network {
     }
 }
 
-/// Where nodes reach this process.
+/// Returns the address at which nodes reach this process.
 pub fn own_address() -> Ipv4Addr {
     address(HARNESS)
 }
 
-/// Of a node, or of this process.
+/// Returns the address of a node, or of this process for `HARNESS`.
 fn address(member: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, member)
 }
@@ -129,7 +129,7 @@ fn configure(place: Option<&Place>, device: &str, member: u8) -> Result<()> {
     ip(place, &["link", "set", device, "mtu", &MTU.to_string(), "up"])
 }
 
-/// `ip ARGUMENTS` in the namespace of a place, or in that of this process.
+/// Runs `ip ARGUMENTS` in the namespace `place`, or else in that of this process.
 fn ip(place: Option<&Place>, arguments: &[&str]) -> Result<()> {
     let mut command = place.map_or_else(|| Command::new("ip"), |place| place.command(Path::new("ip")));
     let output = command.args(arguments).stdin(Stdio::null()).output();

@@ -17,10 +17,10 @@ const POLL: Duration = Duration::from_millis(2);
 /// The network namespace of one node.
 #[derive(Debug)]
 pub struct Place {
-    /// Of the node.
+    /// The node's IP address.
     pub address: Ipv4Addr,
     device: String,
-    /// Keeps the namespace while no node runs in it. It ends with its input, so with this process.
+    /// Keeps the namespace alive while no node runs. It exits when this process does, which closes its input.
     holder: Child,
 }
 
@@ -46,14 +46,14 @@ impl Place {
         format!("/proc/{}/ns/net", self.holder.id())
     }
 
-    /// A program that runs there.
+    /// Returns a command that runs `program` in this namespace.
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.namespace())).arg("--").arg(program);
         command
     }
 
-    /// From now on no packet that leaves it is longer.
+    /// Sets the MTU of the node's device.
     pub fn set_mtu(&self, mtu: u32) -> Result<()> {
         super::ip(Some(self), &["link", "set", &self.device, "mtu", &mtu.to_string()])
     }
@@ -66,7 +66,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        // It has nothing to lose, and may be gone.
+        // The holder has no state to save, and may have exited already.
         drop(self.holder.kill());
         drop(self.holder.wait());
     }

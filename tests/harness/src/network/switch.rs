@@ -15,26 +15,26 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-/// The longest that a device takes.
+/// The largest packet that a device can carry.
 const PACKET_LEN_MAX: usize = 65_535;
-/// Delayed packets beyond are lost, as in a router.
+/// The most packets that are delayed at once. Further ones are dropped, as in a router.
 const DELAYED_MAX: usize = 10_000;
-/// So are those that would wait longer for their turn on a slow line.
+/// A packet that would wait longer than this on a rate-limited line is dropped.
 const QUEUED_MAX: Duration = Duration::from_millis(100);
 
-/// How packets fare from one member to another; the other way is another line.
+/// The faults of the path from one member to another. Each direction is a separate line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Line {
-    /// So many of 100 are lost.
+    /// The percentage of packets that are dropped.
     pub lost_percent: u32,
-    /// The others come later by so many ms, each by another time, so that some overtake others.
+    /// The range of each packet's random delay, in ms. Different delays reorder the packets.
     pub delay_ms: Option<Range<u64>>,
-    /// It carries no more; packets wait for their turn.
+    /// The rate limit, above which packets are queued.
     pub bytes_per_s: Option<u32>,
 }
 
 impl Line {
-    /// Nothing passes.
+    /// A line that drops every packet.
     pub const CUT: Self = Self { lost_percent: 100, delay_ms: None, bytes_per_s: None };
 }
 
@@ -43,10 +43,10 @@ impl Line {
 pub struct Switch {
     state: Mutex<State>,
     more_delayed: Condvar,
-    /// What did not pass, and what came later.
+    /// The number of dropped packets.
     lost: AtomicU64,
     delayed: AtomicU64,
-    /// What passed between nodes, and the most bytes that one of these had.
+    /// The number of packets that were forwarded between nodes without delay. `longest` is their greatest length.
     carried: AtomicU64,
     longest: AtomicUsize,
 }
@@ -55,15 +55,15 @@ pub struct Switch {
 struct State {
     rng: StdRng,
     devices: BTreeMap<u8, Arc<File>>,
-    /// By whom a packet is from and to. Those that are not here are sound.
+    /// The lines by source and destination. A missing line has no faults.
     lines: BTreeMap<(u8, u8), Line>,
-    /// When each has carried what waits for it.
+    /// The time at which each line will have sent its queued packets.
     free_at: BTreeMap<(u8, u8), Instant>,
     delayed: BinaryHeap<Reverse<Delayed>>,
     is_closed: bool,
 }
 
-/// In the order in which they are due.
+/// A delayed packet, ordered by its due time.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Delayed {
     due: Instant,
@@ -71,7 +71,7 @@ struct Delayed {
     packet: Vec<u8>,
 }
 
-/// What becomes of a packet.
+/// What the switch does with a packet.
 #[derive(Debug, PartialEq, Eq)]
 enum Fate {
     Lost,
@@ -103,35 +103,35 @@ impl Switch {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes one line.
+    /// Sets the faults of the line from `from` to `to`.
     pub fn set(&self, from: u64, to: u64, line: Line) {
         let member = |node| u8::try_from(node).expect("a node of this network");
         self.state().lines.insert((member(from), member(to)), line);
     }
 
-    /// Changes all lines between these nodes.
+    /// Sets the faults of all lines between these nodes.
     pub fn set_between(&self, nodes: &[u64], line: &Line) {
         for from in nodes {
             nodes.iter().filter(|to| *to != from).for_each(|to| self.set(*from, *to, line.clone()));
         }
     }
 
-    /// Makes every line sound.
+    /// Removes the faults of all lines.
     pub fn repair(&self) {
         self.state().lines.clear();
     }
 
-    /// Packets lost and delayed so far.
+    /// Returns the number of packets that were dropped or delayed so far.
     pub fn suffered(&self) -> u64 {
         self.lost.load(Ordering::Relaxed) + self.delayed.load(Ordering::Relaxed)
     }
 
-    /// Packets that nodes sent each other, and that arrived.
+    /// Returns the number of packets that were forwarded between nodes without delay.
     pub fn carried(&self) -> u64 {
         self.carried.load(Ordering::Relaxed)
     }
 
-    /// The length of the longest of these since this was last asked.
+    /// Returns the length of the longest packet that `carried` has counted since the last call.
     pub fn take_longest(&self) -> usize {
         self.longest.swap(0, Ordering::Relaxed)
     }
@@ -149,14 +149,14 @@ impl Switch {
         self.more_delayed.notify_all();
     }
 
-    /// Until the device is gone.
+    /// Forwards the packets from `device`, until a read fails after the switch has closed.
     pub(super) fn carry(&self, from: u8, device: &File) {
         let mut packet = vec![0; PACKET_LEN_MAX];
         loop {
             match (&*device).read(&mut packet) {
                 Ok(len) => self.pass(from, &packet[..len]),
                 Err(_) if self.state().is_closed => return,
-                // It is down for a moment, while it is moved to its namespace.
+                // The device is down briefly while it moves to its namespace.
                 Err(_) => std::thread::sleep(Duration::from_millis(1)),
             }
         }
@@ -190,7 +190,7 @@ impl Switch {
         }
     }
 
-    /// Until the network is closed.
+    /// Delivers delayed packets when they are due, until the switch is closed.
     pub(super) fn deliver_delayed(&self) {
         let mut state = self.state();
         while !state.is_closed {
@@ -224,7 +224,7 @@ impl Line {
         delay.map_or(Fate::Now, Fate::After)
     }
 
-    /// What its rate adds to the fate of a packet of this length.
+    /// Applies the rate limit to a packet of `len` bytes, which delays or drops it.
     fn queue(&self, fate: Fate, len: usize, now: Instant, free_at: &mut Instant) -> Fate {
         let Some(bytes_per_s) = self.bytes_per_s else { return fate };
         let waits = free_at.saturating_duration_since(now);
@@ -239,12 +239,12 @@ impl Line {
     }
 }
 
-/// Where nobody is, or a queue is full, a packet is lost: whoever sent it must live with that.
+/// Drops the packet if the destination has no device or its queue is full, as a real network would.
 fn deliver(device: Option<Arc<File>>, packet: &[u8]) {
     drop(device.map(|device| (&*device).write(packet)));
 }
 
-/// The last byte of where an IPv4 packet is for.
+/// Returns the last byte of an IPv4 packet's destination address.
 fn destination(packet: &[u8]) -> Option<u8> {
     let is_v4 = packet.first()? >> 4 == 4;
     packet.get(19).copied().filter(|_| is_v4)
