@@ -76,7 +76,7 @@ impl<T: Transport> Shard<T> {
         self.record_event(slot, &message);
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
         let Some(connection) = self.connections.get(slot as usize) else { return };
-        // The leader assigns the position.
+        // `order.position` stays unset, because the leader decides where the message belongs among the pushes.
         let order = Order { after: connection.published.order.after, ..Order::default() };
         let message = Untracked { message, expires_at_ms, order };
         self.ask(slot, |conn, _, terminal| ToHub::Relay { conn, request, terminal, message });

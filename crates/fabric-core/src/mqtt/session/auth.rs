@@ -17,7 +17,8 @@ use crate::mqtt::{
 /// The only supported Authentication Method. Its Authentication Data is a terminal credential.
 pub const AUTH_METHOD: &str = "JWT";
 
-/// Takes the credential out of a CONNECT: the Authentication Data, or else the password.
+/// Takes the credential out of a CONNECT: the Authentication Data if an Authentication Method is set, and otherwise the
+/// password. Fails if the method is not `AUTH_METHOD`, or has no data.
 pub(super) fn credential(connect: &mut Connect) -> Result<Option<Bytes>, Reason> {
     let properties = &mut connect.properties;
     match properties.authentication_method.as_deref() {

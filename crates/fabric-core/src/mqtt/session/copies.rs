@@ -30,7 +30,8 @@ impl Context {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// Returns whether a message without status is for several subscriptions. Its copies are written from the queue.
+    /// Returns whether an untracked message matches several non-shared subscriptions. If the session sends a copy per
+    /// subscription, such a message must be queued, because copies are written only from the queue.
     #[inline(never)]
     pub(super) fn overlaps(&self, message: &Message, own: bool, matching: Matching) -> bool {
         matching != Matching::Shared
