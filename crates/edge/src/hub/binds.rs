@@ -66,7 +66,8 @@ pub(super) struct PendingBind {
     came: (SocketAddr, u8),
     /// Whether the connection has ended, so that the binding must be released.
     is_over: bool,
-    /// The highest epoch that the leader has already ended, by an order that overtook the Bound on another stream.
+    /// The highest epoch of this terminal that the leader has ended while the `Bind` was pending. That notice can
+    /// overtake `Bound` on another stream, so a `Bound` with this epoch or a lower one refuses the connection.
     ended_upto: Option<Epoch>,
     /// See [`BoundPart::follows`].
     follows: bool,

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 /// How many refused numbers of a lane the tables remember. An edge sends no publish further ahead of its oldest unanswered
 /// one, because on a new link it would take a forgotten refusal for a success. Apply depends on this.
 pub const REFUSALS_REMEMBERED: usize = 1_024;
-/// The most Binds and subscription changes that an edge keeps unanswered. From level 9, the tables remember the refusals
-/// among so many numbers of the `Session` lane. Apply depends on this.
+/// The most `Bind` requests and subscription changes that an edge keeps unanswered. From level 9, the tables remember
+/// refusals for this many of the `Session` lane's latest sequence numbers. Apply depends on this.
 pub const SESSION_REQUESTS_MAX: usize = 256 * 1024;
 
 /// A queue of commands, numbered from 1 without gaps, sent in order, and resent on each new link until answered.
