@@ -40,7 +40,8 @@ pub(super) struct DuplicateEdge {
 }
 
 impl DuplicateEdge {
-    /// Holds a process, and returns the link of the one that it displaces.
+    /// Makes `process` wait until the leader knows whether the first process with its node id still responds. Only one
+    /// process can wait: if another was waiting, its link is returned.
     pub(super) fn hold(&mut self, process: Process) -> Option<LinkId> {
         self.held.replace(process).map(|older| older.link)
     }

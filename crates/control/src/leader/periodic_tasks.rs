@@ -77,7 +77,8 @@ impl PeriodicTask {
         Self::ExpireCostly,
     ];
 
-    /// Returns the task's name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
+    /// Returns the task's name in metrics and in `carillon doctor`, or `None` if the task has no backlog in the tables,
+    /// or its backlog is counted under another task.
     pub(super) fn name(self) -> Option<&'static str> {
         Some(match self {
             Self::ExpirePushes => "expire_pushes",

@@ -55,8 +55,9 @@ impl Recaller<'_> {
         has_more && !halted.is_empty()
     }
 
-    /// Removes pushes that the inbox has delivered from the terminal's MQTT queue. They are no longer pending, so a later
-    /// recall or logout would leave them there. The edge's receipts for them change no state (I4).
+    /// Withdraws pushes from a terminal's MQTT queue after the terminal has received them through its inbox. They are
+    /// no longer pending, so a later recall or logout would leave them in the queue. The edge's receipts for them
+    /// change no state (I4).
     pub(super) fn withdraw_delivered(&mut self, no: TerminalNo, waves: &[PushId]) {
         let (roster, targets) = (self.flight.roster, TerminalSet::one(no));
         let link = roster.edge_of(no).and_then(|edge| roster.edges.link(edge));

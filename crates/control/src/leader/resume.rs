@@ -95,7 +95,7 @@ impl Leader {
         !self.restoring.is_empty()
     }
 
-    /// Returns whether everything is restored.
+    /// Restores the next part of an edge's `Resume`, and returns whether all of it is now restored.
     fn restore_step(&mut self, edge: &mut Restoring) -> bool {
         let items = self.resume_step;
         if let Some(pushes) = take_some(&mut edge.resume.in_flight, items) {

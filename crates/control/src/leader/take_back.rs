@@ -27,7 +27,8 @@ pub(super) struct TakingBack {
 }
 
 impl TakingBack {
-    /// Handles up to `limit` pushes, and returns one command with all their receipts.
+    /// Visits up to `limit` pushes that are being taken back. Withdraws them from the connected terminals that may have
+    /// them, and returns one command with the receipts that settle the other terminals.
     pub(super) fn step(
         &mut self,
         cx: &mut Context,

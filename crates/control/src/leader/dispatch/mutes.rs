@@ -14,8 +14,9 @@ use crate::{
     quiet,
 };
 
-/// A check of all terminals of an edge is reused for a millisecond per this many, so that a stream of pushes cannot keep
-/// the leader busy with it. Terminals whose profiles change meanwhile are checked again.
+/// Sets how long the leader reuses its check of which terminals on an edge are in quiet hours: 1 ms for every this many
+/// terminals. Otherwise a stream of pushes could keep the leader busy with checks. A terminal whose profile changes
+/// meanwhile is checked again.
 const TERMINALS_PER_MS: u64 = 1_000;
 
 /// The checks that can be reused, at most one per link and app.
