@@ -73,7 +73,8 @@ impl Tables {
     }
 }
 
-/// Merges the records that `ordinals` selects on each shelf by record number, and returns up to `limit` of them.
+/// Returns up to `limit` audit records, merged by record number from the sections (shelves) of the audit log.
+/// `ordinals` gives the range of records to read from each shelf.
 fn merged(
     tables: &impl Read,
     app: Option<AppId>,

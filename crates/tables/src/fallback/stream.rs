@@ -49,7 +49,7 @@ pub struct HandOver {
     pub terminal: Option<TerminalId>,
     /// The terminal's alias.
     pub alias: Option<String>,
-    /// Set if the item is the only one for its user.
+    /// The user's profile. Set only if the push's fallback is per user and the item has an alias.
     pub user_profile: Option<Profile>,
     /// The terminal's state when it was handed over.
     pub state: State,

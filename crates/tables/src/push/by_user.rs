@@ -40,7 +40,8 @@ impl ByUser {
         self.is_used().then(|| txn.agreed.step_rows.div_ceil(BUDGET_PART) as usize)
     }
 
-    /// Returns the first pending terminal for which a step that begins at `from` has no room.
+    /// Returns the first pending terminal, from `from` on, whose user cannot be read within `rows_per_step` rows.
+    /// Returns `None` if all can be read, or if the push is small or needs no users.
     pub(super) fn first_beyond_step(
         &self,
         txn: &Txn<'_>,

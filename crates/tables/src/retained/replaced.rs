@@ -64,7 +64,8 @@ impl Pin {
         Ok(())
     }
 
-    /// Returns whether a QoS 1 delivery is repeated. The pins of other deliveries do not count.
+    /// Returns whether this QoS 1 delivery may be resent: its retained message is still current, or this delivery pins
+    /// it. A replaced message that only other deliveries pin is not resent.
     pub(crate) fn may_resend(self, tables: &impl Read) -> Result<bool, StoreError> {
         Ok(is_current(tables, self.id)? || tables.get(&self.key())?.is_some())
     }

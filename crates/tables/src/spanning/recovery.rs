@@ -207,7 +207,7 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
         true => (ClusterId(first_free), ClusterId(first_free + 1)),
         false => (txn.agreed.origin.unwrap_or(before), ClusterId(first_free)),
     };
-    // Older releases would ignore the pauses, and cannot join at this level.
+    // Raising the level keeps out older program versions, which would ignore that a successor's traffic is paused.
     super::raise::raise(txn, Level::V0_3, new.settings)?;
     txn.put(keys::origin(), &origin);
     txn.put(keys::cluster_id(), &id);

@@ -54,7 +54,8 @@ impl Tables {
     }
 }
 
-/// Must precede every other wake row of an app.
+/// Records that wakes are in use, and creates the app's `WakeAppRow` if it is missing. Must be called before any other
+/// wake row of the app is written.
 pub(crate) fn enable(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if !std::mem::replace(&mut txn.agreed.has_wakes, true) {
         txn.put(keys::has_wakes(), &());

@@ -30,7 +30,7 @@ pub(crate) struct Agreed {
     pub(crate) has_fallbacks: bool,
     /// The same for the option `enough`.
     pub(crate) has_enough: bool,
-    /// The same for the records of users.
+    /// Whether any user has ever had a record. Until then, records are not looked up.
     pub(crate) has_records: bool,
     /// The same for the apps' rules for sending.
     pub(crate) has_rules: bool,

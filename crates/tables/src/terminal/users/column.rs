@@ -17,7 +17,8 @@ use crate::storage::{
 /// The entry of a terminal that has no alias, is deleted, or belongs to another app.
 pub(crate) const NO_USER: u32 = 0;
 
-/// Set in the person of a terminal without an alias. Apply depends on this.
+/// The bit that `persons` sets in the number of a terminal without an alias, to get a stand-in for a user number that
+/// no real user has. Apply depends on this.
 const WITHOUT_USER: u32 = 1 << 31;
 
 const FORMAT: u8 = 1;
