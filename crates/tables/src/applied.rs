@@ -53,8 +53,8 @@ pub enum Applied {
         /// The inbound QoS 2 packet ids that wait for PUBREL. Filled only for `OpenSession`.
         inbound: Vec<u16>,
         /// The number of this command among all applied commands, counted from 1. It is finer than the log index,
-        /// because one entry holds many commands. A subscription that this command made does not receive messages live
-        /// that were retained at or before this number. See [`crate::Tables::retained`].
+        /// because one entry holds many commands. Messages that were retained up to this number reach a subscription
+        /// that this command made only as retained messages. See [`crate::Tables::retained`].
         index: u64,
         /// The last push id that was assigned before this command.
         last_push: PushId,
@@ -73,7 +73,7 @@ pub enum Applied {
     Bundle(Vec<Self>),
     /// A QoS 0 message was ordered among the pushes.
     Relayed {
-        /// The push id that marks its position.
+        /// The push id that marks its position among the pushes.
         position: PushId,
         /// The message should have been retained, but a quota or rate limit prevented that.
         is_refused: bool,
@@ -87,7 +87,7 @@ pub enum Applied {
         /// How many were skipped because of a limit: terminals that would have too many tags, or imported retained
         /// messages that exceed a quota.
         full: u64,
-        /// The first terminal that was not processed, if one entry had no room for all.
+        /// The first terminal that was not processed, if the command did not fit into one entry.
         next: Option<TerminalNo>,
     },
     /// The last push that was accepted before the command.
@@ -96,28 +96,31 @@ pub enum Applied {
     SignedIn {
         /// The terminal's number.
         no: TerminalNo,
-        /// The date that the credential must carry, in seconds since the Unix epoch. The next sign-out revokes it.
+        /// The issue time that the credential must carry, in seconds since the Unix epoch. The next sign-out revokes a
+        /// credential with this time.
         issued_at: u64,
         /// The user whom the command signed out.
         previous: Option<String>,
-        /// How many pending pushes the terminal lost at once. See [`crate::Tables::taken_in_steps`].
+        /// How many pending pushes the sign-out of the previous user removed from the terminal in this entry. For
+        /// deferred removals, see [`crate::Tables::taken_in_steps`].
         taken: u64,
     },
     /// A user was signed out.
     SignedOut {
-        /// How many pending pushes the terminal lost at once. See [`crate::Tables::taken_in_steps`].
+        /// How many pending pushes the sign-out removed from the terminal in this entry. For deferred removals, see
+        /// [`crate::Tables::taken_in_steps`].
         taken: u64,
     },
     /// The command has done what one entry allows, and must be proposed again.
     Unfinished,
     /// Deferred work was continued.
     Continued {
-        /// The terminals that are no longer [cut off](crate::Tables::is_cut_off).
+        /// The terminals whose backlog is no longer [withheld](crate::Tables::is_cut_off).
         freed: TerminalSet,
     },
-    /// The terminals that may be woken.
+    /// Those terminals of a `WakeChange::Claim` that may be woken.
     Claimed(TerminalSet),
-    /// The pushes that an inbox may return.
+    /// Those pushes of a `WakeChange::Fetch` that the inbox may return to the terminal.
     Fetched(Vec<PushId>),
     /// Devices were imported.
     Imported(ImportCounts),
@@ -128,7 +131,7 @@ pub enum Applied {
     },
 }
 
-/// What an import did.
+/// The counts of a device import, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImportCounts {
     /// Terminals that were registered.
@@ -137,7 +140,7 @@ pub struct ImportCounts {
     pub changed: u64,
     /// Terminals for which nothing differs from the previous import.
     pub unchanged: u64,
-    /// Devices whose app has a Carillon library.
+    /// Devices whose installed application already uses a Carillon library.
     pub have_library: u64,
     /// Devices with an address that another terminal had.
     pub duplicates: u64,
@@ -145,7 +148,7 @@ pub struct ImportCounts {
     pub deleted: u64,
     /// Terminals that lost their address because their device is unreachable.
     pub removed_addresses: u64,
-    /// Devices whose address another terminal has taken since their last import, and keeps.
+    /// Devices whose address has passed to another terminal since their last import. That terminal keeps it.
     pub address_taken: u64,
 }
 
@@ -211,7 +214,8 @@ pub enum Refusal {
          purged, remove retained messages, or raise its quota with `carillon app update --stored-bytes`"
     )]
     StoredQuota(u64),
-    /// A subscriber's backlog takes no more topic pushes, and the app does not drop them. Holds the backlog's limit.
+    /// A subscriber's backlog is full, and the app is set to refuse topic pushes then instead of dropping them. Holds
+    /// the backlog's limit.
     #[error(
         "a subscriber of this topic has {0} pushes waiting, and the app has `--when-full wait`: retry later; \
          `carillon doctor` names the subscriber"
@@ -311,7 +315,7 @@ pub enum Refusal {
         "the app's terminals have too many different quiet hours: use quarter hours, such as 22:15-07:00"
     )]
     TooManyQuietHours,
-    /// The maximum number of the app's categories have opt-outs.
+    /// The app already has the maximum number of categories with opt-outs.
     #[error("too many categories of the app have opt-outs: use one of them, or empty the list of one")]
     TooManyCategories,
     /// Settings of the kind that the command changes have changed since its caller read them.
@@ -353,14 +357,15 @@ pub enum Refusal {
          they are broad; use a label that selects only some of them"
     )]
     CampaignTooLarge(String),
-    /// An audience narrows named terminals or aliases by a label. Sending one such push per customer would read the
+    /// An audience intersects named terminals or aliases with a label. Sending one such push per user would read the
     /// whole campaign each time.
     #[error(
         "a label cannot narrow named terminals or aliases: send one push to everyone that the label selects, or list \
          those terminals first and name them"
     )]
     CampaignNarrowsNames,
-    /// A late audience names a label and is released in waves. Every wave would read the whole campaign.
+    /// A late audience, which is resolved again for every wave, names a label. Every wave would read the whole
+    /// campaign.
     #[error(
         "a late audience that names a label cannot have a pace or stages: leave out the late audience, the label, or \
          the pace and stages"
@@ -378,7 +383,8 @@ pub enum Refusal {
          `carillon cluster status`, and try again in a few minutes"
     )]
     AddressesNotIndexed,
-    /// A late audience has `users` and a pace, in a large app. Every wave would visit all of the app's terminals.
+    /// A paced push in a large app has `users` in its late audience, which is resolved again for every wave. Every wave
+    /// would visit all of the app's terminals.
     #[error(
         "in an app with more than {PACED_USERS_TERMINALS_MAX} terminals, a late audience with users() cannot have a \
          pace: use stages, or leave out the pace or the late audience"

@@ -71,14 +71,16 @@ pub(super) fn entry(
     Ok(results)
 }
 
-/// The rows that one entry may read and write. Only debug builds check it, and only from level 9 on.
+/// Checks the number of rows that one entry reads and writes against its weight and budget. Only debug builds check,
+/// and only from level 9 on.
 struct RowLimit(Option<(Meter, u64)>);
 
 impl RowLimit {
-    /// Weights and charges estimate the cost of rows, and several cached rows cost as much as one stored row.
+    /// How many rows an entry may really touch for each row of its weight and budget. Those estimate cost, and several
+    /// cached rows cost as much as one stored row.
     const ROWS_PER_ESTIMATED: u64 = 8;
-    /// Some work cannot be divided, such as writing the rows of a block that becomes sparse. So tests with very small
-    /// steps get the limit of steps of this size.
+    /// The smallest budget from which the limit is computed, even if a test sets a smaller one. Some work cannot be
+    /// divided, such as writing the rows of a block that becomes sparse.
     const STEP_ROWS_MIN: u32 = 256;
 
     fn new(txn: &Txn<'_>, batch: Option<&CommandBatch>) -> Self {

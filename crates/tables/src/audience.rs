@@ -7,7 +7,7 @@
 //!
 //! # Cost
 //! - From level 9, the leader resolves a [costly](ahead) audience on a snapshot, and apply only confirms the result.
-//! - A late audience is resolved again for every wave.
+//! - A late audience, which is resolved at release instead of at commit, is resolved again for every wave.
 //! - Unless a few ids or aliases narrow it, `users` may read the user of each of the app's terminals, and every change
 //!   of user since the oldest push that it names. All `users` of an expression share these reads.
 //! - Every broad push stores its own audience, even if that is all terminals.
@@ -79,7 +79,7 @@ pub(crate) struct About<'a> {
     pub(crate) publisher: Option<TerminalNo>,
     /// The connected terminals, which may include those of other apps. `None` means nobody.
     pub(crate) online: Option<&'a TerminalSet>,
-    /// The true time, from which `seen` counts back.
+    /// The current time in milliseconds since the epoch (not log time), from which `seen` counts back.
     pub(crate) now_ms: u64,
     /// The push whose late audience is being resolved. It is left out of any campaign that the audience names.
     pub(crate) own: Option<PushId>,
@@ -100,7 +100,8 @@ pub(crate) trait Source: Read {
     /// Returns the subscribers of a filter.
     fn subscribers(&mut self, app: AppId, filter: &str) -> Result<Subscribers, StoreError>;
 
-    /// Returns whether an identity push marks the terminals that it selects only through their subscriptions.
+    /// Returns whether resolving an identity push fills `Resolved::marked` with the terminals that the audience selects
+    /// only through their subscriptions.
     fn marks_subscribers(&self) -> bool {
         true
     }
@@ -157,8 +158,8 @@ fn only_alias(audience: &Audience) -> Option<&String> {
     aliases.first().filter(|_| aliases.len() == 1)
 }
 
-/// Returns the cached terminals of each push that names one terminal or user. The lookups have their own loop, so that
-/// their memory accesses overlap.
+/// Returns, for each push of a bundle that names one terminal or user, its terminals if they are cached. The lookups
+/// have their own loop, so that their memory accesses overlap.
 pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<TerminalSet>> {
     let (numbers, devices) = (&txn.memory.numbers, txn.memory.devices.read());
     let cached = pushes.iter().map(|(push, message)| match only_id(&push.audience) {
@@ -205,7 +206,7 @@ fn devices_cached(
     let read = |txn: &Txn<'_>| -> Result<TerminalSet, StoreError> {
         let mut all = aliased(txn, app, slice::from_ref(alias))?.into_values().union();
         all.remove_range(TerminalNo::UNREGISTERED_FIRST.0..);
-        // Collecting gives a few terminals the form that needs no allocation.
+        // A small set that is built by `collect` needs no allocation for a few terminals, unlike a converted bitmap.
         Ok(if all.len() <= SMALL_AUDIENCE_MAX as u64 {
             all.iter().map(TerminalNo).collect()
         } else {
@@ -251,8 +252,9 @@ fn resolve_any(
     }
 }
 
-/// Resolves the late audience of a push. The result is empty if a new push to that audience would be refused. Treating
-/// only the failing term as empty would select everyone under a `not`.
+/// Resolves the late audience of a push, which is evaluated at release instead of at commit. The result is empty if a
+/// new push to that audience would be refused. Treating only the failing term as empty would select everyone under a
+/// `not`.
 pub(super) fn late(
     txn: &mut Txn<'_>,
     push: PushId,

@@ -19,12 +19,14 @@ use super::{
     },
 };
 
-/// Rows that one step of background work may change, roughly. A step always takes at least one item.
+/// The approximate maximum number of rows that one step of background work may change. A step always handles at least
+/// one item.
 pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
-/// The most pushes that one step purges. From level 8 apply enforces this, and counts a bundle by its rows.
+/// The maximum number of pushes that one step purges. From level 8 apply enforces this, and a bundle counts as its
+/// number of rows.
 pub const PURGED_PER_STEP_MAX: u32 = 16 * 1024;
 
-/// Rows that are ordered by a time.
+/// A queue of background work, whose rows are ordered by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Queue {
     /// Pending pushes, by when they expire.
@@ -60,7 +62,7 @@ impl Queue {
     }
 }
 
-/// The extremes among the receipt streams or event streams of all apps.
+/// The oldest time and the largest size among the receipt streams, or the event streams, of all apps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamExtremes {
     /// The time of the oldest row.
@@ -70,9 +72,10 @@ pub struct StreamExtremes {
 }
 
 impl Tables {
-    /// The earliest time in a queue, if it is before `before_ms`.
+    /// Returns the earliest time in a queue, if it is before `before_ms`.
     pub fn earliest(&self, queue: Queue, before_ms: u64) -> Option<u64> {
-        // Without an end, the search would pass over the tombstones of everything that was removed before its time.
+        // Without an upper bound, the scan would pass over the tombstones of all items that were removed before they
+        // were due.
         self.ask(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
     }
 
@@ -82,7 +85,8 @@ impl Tables {
         self.earliest(queue, now_ms.saturating_add(1)).is_some()
     }
 
-    /// Returns the oldest purged push for which a temporary number still waits to be freed.
+    /// Returns the oldest push whose purge a temporary number was waiting for, if that push is now purged. The number
+    /// can then be freed.
     pub fn numbers_due(&self) -> Option<PushId> {
         let first = self.ask(|view| {
             let oldest = PushId::new(view.agreed.partition, view.head.oldest_push);
@@ -91,12 +95,13 @@ impl Tables {
         first.map(PushId)
     }
 
-    /// `None` if all streams of this feed are empty.
+    /// Returns the time of the oldest row and the size of the largest stream among all apps' streams of `feed`. Returns
+    /// `None` if all are empty, and for `Feed::Fallback`.
     pub fn stream_extremes(&self, feed: Feed) -> Option<StreamExtremes> {
         let counts = match feed {
             Feed::Receipts => keys::receipt_counts(),
             Feed::Events => keys::event_counts(),
-            // Its rows are purged with their pushes.
+            // The rows of fallback streams are purged with their pushes.
             Feed::Fallback => return None,
         };
         self.ask(|view| {
@@ -112,13 +117,13 @@ impl Tables {
     }
 }
 
-/// Roughly how many rows change when a push to so many terminals is accepted, released or expired: one for each terminal
-/// of a small or sparse audience, and some sets for each block.
+/// Estimates how many rows change when a push to `audience_len` terminals is accepted, released or expired: one for
+/// each terminal of a small or sparse audience, and some sets for each block.
 pub fn rows_of_push(audience_len: u64) -> u64 {
     audience_len.clamp(1, 1_024) + audience_len / 1_024
 }
 
-/// The number after the tag of the first key in `from..end`.
+/// Returns the number (a time or a push id) that follows the tag byte in the first key of `from..end`.
 fn first_number(tables: &impl Read, from: &[u8], end: Key) -> Result<Option<u64>, StoreError> {
     let mut first = None;
     tables.scan(from, end, &mut |key, _| {
@@ -128,7 +133,8 @@ fn first_number(tables: &impl Read, from: &[u8], end: Key) -> Result<Option<u64>
     Ok(first)
 }
 
-/// Decodes the count of one stream. `None` if the stream is empty.
+/// Decodes the counters of one stream, and returns the time of its oldest row and its size in bytes. Returns `None` if
+/// the stream is empty.
 fn oldest_and_size(feed: Feed, key: &[u8], bytes: &[u8]) -> Result<Option<(u64, u64)>, StoreError> {
     Ok(match feed {
         Feed::Fallback => None,

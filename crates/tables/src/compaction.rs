@@ -19,10 +19,10 @@ use super::{
 
 /// The maximum number of bytes that the key and the encoding add to a stored message.
 const MESSAGE_OVERHEAD: u64 = 64;
-/// Live blobs that one compaction moves, at most.
+/// The maximum number of bytes of live blobs that one compaction moves.
 const BLOBS_MOVED_MAX: u64 = 1024 * 1024 * 1024;
-/// The file in a database's directory with the index of the last erasure that its files are free of. A database that is
-/// received from another node has none, and is rewritten.
+/// The name of the file in a database's directory that holds the log index of the last erasure after which all database
+/// files were rewritten. A database that is received from another node has no such file, and is rewritten.
 const REWRITTEN: &str = "REWRITTEN";
 
 /// One bounded compaction.
@@ -30,20 +30,21 @@ const REWRITTEN: &str = "REWRITTEN";
 pub struct Compaction {
     family: Family,
     range: KeyRange,
-    /// The share of blob files that is rewritten too.
+    /// The fraction of the blob files that is rewritten too.
     blob_share: f64,
     /// Roughly how many bytes it writes before it frees any.
     pub writes: u64,
 }
 
 impl Tables {
-    /// Bytes of the tables, on disk and in memtables.
+    /// Returns the size of the tables in bytes, on disk and in memtables.
     pub fn size(&self) -> Result<u64, StoreError> {
         let db = self.view().db.clone();
         db.size()
     }
 
-    /// The compactions of the families for which `is_worthwhile(garbage, all bytes)`, given `free` bytes of disk.
+    /// Returns compactions for each column family for which `is_worthwhile(garbage bytes, total bytes)` is true.
+    /// `free`, the free disk space in bytes, limits how many blobs are moved.
     pub fn compactions(
         &self,
         free: u64,
@@ -55,7 +56,7 @@ impl Tables {
             let usage = db.usage(family)?;
             let deleted = self.deleted_bytes(family, &usage)?;
             if is_worthwhile(deleted, usage.bytes) {
-                // A range takes along the files of upper levels that reach beyond it.
+                // Compacting a range also rewrites the files of upper RocksDB levels that extend beyond it.
                 let writes = (usage.bytes - deleted).min(2 * RANGE_LEN);
                 let compaction = |range| Compaction { family, range, blob_share: 0.0, writes };
                 compactions.extend(db.ranges(family)?.into_iter().map(compaction));
@@ -71,8 +72,8 @@ impl Tables {
         Ok(compactions)
     }
 
-    /// Returns the log index of a finished erasure whose data may still be in this node's files, if they are due to be
-    /// rewritten. That is so at most once in [`ERASURE_INTERVAL_MS`].
+    /// Returns the log index of the last finished erasure, if this node's files may still hold the erased data and are
+    /// due to be rewritten. A rewrite is due at most once in [`ERASURE_INTERVAL_MS`].
     pub fn rewrite_due(&self) -> Option<u64> {
         let index = self.ask(|view| read::<u64>(view, &keys::swept_at()))?;
         let marker = self.view().db.directory.join(REWRITTEN);
@@ -83,7 +84,8 @@ impl Tables {
             .then_some(index)
     }
 
-    /// Returns the compactions that rewrite every file, or `None` while a reader from before `since` keeps deleted rows.
+    /// Returns the compactions that rewrite every file. Returns `None` while a reader that began by `since` is still
+    /// open, because RocksDB would keep deleted rows for it.
     pub fn full_rewrite(&self, since: SystemTime) -> Result<Option<Vec<Compaction>>, StoreError> {
         let db = self.view().db.clone();
         if db.oldest_reader()?.is_some_and(|began| began <= since) {
@@ -110,7 +112,7 @@ impl Tables {
         fs::write(marker, format!("{index}\n"))
     }
 
-    /// Blocks until it is done. Reads and apply continue meanwhile.
+    /// Runs a compaction, and blocks until it is done. Reads and apply continue meanwhile.
     pub fn run_compaction(&self, compaction: &Compaction) -> Result<(), StoreError> {
         let db = self.view().db.clone();
         db.flush()?;

@@ -30,7 +30,7 @@ impl Tables {
         self.view().agreed.deferred.items
     }
 
-    /// Returns the numbers ([`crate::Position::commands`]) of the commands that left the first and the last item of a
+    /// Returns the numbers ([`crate::Position::commands`]) of the commands that queued the first and the last item of a
     /// queue, or `None` if the queue is empty.
     pub fn deferred_by(&self, queue: QueueId) -> Option<(u64, u64)> {
         self.ask(|view| {
@@ -42,7 +42,7 @@ impl Tables {
         })
     }
 
-    /// Returns the number of the command that left the next item of deferred work.
+    /// Returns the number of the command that queued the next item of deferred work.
     pub fn deferred_due(&self) -> Option<u64> {
         self.ask(|view| {
             let next = next_queue(view, view.agreed.deferred)?;
@@ -50,7 +50,8 @@ impl Tables {
         })
     }
 
-    /// Returns whether a terminal's backlog is withheld until pushes that were cut off from it are settled.
+    /// Returns whether a terminal is *cut off*: its session has ended, its user has left or it was deleted, and
+    /// settling its pending pushes is deferred. Its backlog is withheld until they are settled.
     pub fn is_cut_off(&self, no: TerminalNo) -> bool {
         self.ask(|view| is_cut_off(view, &view.agreed, no))
     }
@@ -66,7 +67,7 @@ pub(crate) fn ordinals(tables: &impl Read, id: QueueId) -> Result<Range<u64>, St
     Ok(read::<QueueRow>(tables, &keys::work_queue(id))?.map_or(0..0, |queue| queue.first..queue.end))
 }
 
-/// Returns whether any queue that `is_meant` has an item.
+/// Returns whether any queue whose id satisfies `is_meant` has an item.
 pub(crate) fn any_queue(tables: &impl Read, is_meant: impl Fn(QueueId) -> bool) -> Result<bool, StoreError> {
     let mut is_found = false;
     tables.scan_prefix(&keys::work_queues(), &mut |key, bytes| {
@@ -76,7 +77,7 @@ pub(crate) fn any_queue(tables: &impl Read, is_meant: impl Fn(QueueId) -> bool) 
     Ok(is_found)
 }
 
-/// Appends work that the current command leaves.
+/// Queues work that the current command defers.
 pub(crate) fn append(txn: &mut Txn<'_>, id: QueueId, work: Work) -> Result<(), StoreError> {
     debug_assert!(txn.level() >= Level::V0_4, "nothing is deferred below level 9");
     let empty = QueueRow { id, first: 0, end: 0, begun: 0, cursor: Vec::new() };
@@ -92,7 +93,8 @@ pub(crate) fn item(tables: &impl Read, queue: QueueId, ordinal: u64) -> Result<W
     read(tables, &key)?.ok_or_else(|| StoreError::damaged(WorkRow::NAME, &key))
 }
 
-/// Returns the queue whose turn is next. While pushes are being indexed by app, only that work can go on.
+/// Returns the queue whose turn is next. While pushes are being indexed by app, that is always the queue of the
+/// indexing.
 pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<QueueRow>, StoreError> {
     if all.items == 0 {
         return Ok(None);
@@ -110,7 +112,8 @@ pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<
     Ok(next)
 }
 
-/// Records the turn of a queue, which has worked on its first `begun` items.
+/// Records that a queue's turn has worked on its first `begun` items. They are removed if `rest` is `None`, and
+/// otherwise continue at `rest` in the queue's next turn.
 pub(crate) fn end_turn(txn: &mut Txn<'_>, id: QueueId, begun: u32, rest: Rest) -> Result<(), StoreError> {
     let key = keys::work_queue(id);
     // The work may have appended to its own queue.
@@ -140,7 +143,7 @@ pub(crate) fn update(txn: &mut Txn<'_>, change: impl FnOnce(&mut DeferredRow)) {
     }
 }
 
-/// Returns up to `limit` keys with a prefix from `cursor` on, and the key that follows them.
+/// Returns up to `limit` keys that start with `prefix`, from `cursor` on, and the next such key if there is one.
 pub(crate) fn page(
     tables: &impl Read,
     prefix: &Key,

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 /// The maximum number of queued hints. Further hints are dropped and counted.
 const EFFECTS_MAX: usize = 16 * 1024;
-/// Extra room for messages that are not stored: enough for the full publish lanes of four edges.
+/// Extra room in the queue of hints for messages that are not stored: enough for the full publish lanes of four edges.
 const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
 /// The maximum number of terminals of one push in [`Effect::Direct`].
 pub const DIRECT_TARGETS_MAX: usize = 8;
@@ -43,8 +43,9 @@ pub enum Effect {
     /// Like one [`Self::Accepted`] for each of these pushes, which have consecutive ids and QoS 1 or 2, and neither a
     /// collapse key nor a release plan.
     ///
-    /// A push has a head for each pending terminal, in ascending order and at most [`DIRECT_TARGETS_MAX`]. A push for
-    /// best-effort subscribers has one head, which is its whole audience. A hint may have more heads than fit a frame.
+    /// A push has one `DirectPush` for each pending terminal, in ascending order and at most [`DIRECT_TARGETS_MAX`]. A
+    /// push that best-effort subscribers also receive has exactly one, whose terminal is its whole audience. A hint may
+    /// hold more than fits into one frame.
     Direct(DirectPushes),
     /// A QoS 0 message was ordered among the pushes. It is not stored, so a rescan cannot find it.
     Relayed(Box<RelayedMessage>),
@@ -125,7 +126,8 @@ pub struct AcceptedPush {
     pub pending: TerminalSet,
     /// `pending` is known to be the whole audience: no terminal is in another wave or has a final state already.
     pub is_whole_audience: bool,
-    /// The push is for all subscribers of its topic, so best-effort subscriptions receive it too.
+    /// The push is for all subscribers of its topic, so best-effort subscriptions (QoS 0 in a non-persistent session)
+    /// receive it too.
     pub shown: bool,
     /// The marked terminals of the audience: see [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: TerminalSet,
@@ -154,7 +156,8 @@ impl AcceptedPush {
         }
     }
 
-    /// Returns whether only best-effort subscribers receive the push. A rescan cannot find such a push.
+    /// Returns whether the push is only for best-effort subscribers (QoS 0 in a non-persistent session). A rescan
+    /// cannot find such a push.
     pub fn is_best_effort_only(&self) -> bool {
         self.shown && self.pending.is_empty()
     }

@@ -38,8 +38,8 @@ pub struct Export<'a> {
 }
 
 impl Tables {
-    /// Calls `take` with an export of the tables. Commits do not wait for it, but the database keeps the rows that they
-    /// replace until it returns.
+    /// Calls `take` with an export of the tables. Commits do not wait for `take`, but until it returns the database
+    /// keeps the rows that they replace.
     pub fn export<T, E: From<StoreError>>(
         &self,
         take: impl FnOnce(&Export<'_>) -> Result<T, E>,

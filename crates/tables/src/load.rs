@@ -43,8 +43,8 @@ pub struct TablesOptions {
     pub settings: ClusterSettings,
     /// The size in bytes of the cache for the decoded sets of broad pushes.
     pub cache_bytes: usize,
-    /// The budget of one entry for work that can be deferred. It must be the same on every member, so only tests
-    /// change it.
+    /// The number of rows that one entry may spend on work that can be deferred. It must be the same on every member,
+    /// so only tests change it.
     pub step_rows: u32,
 }
 

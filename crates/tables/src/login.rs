@@ -27,7 +27,8 @@ use super::{
 };
 use crate::{Applied, Effect, Refusal};
 
-/// The issue time assumed for an undated credential, unless its terminal was readmitted. Every revocation covers it.
+/// The issue time assumed for a credential without one, such as a password, unless its terminal was readmitted after a
+/// revocation. It is so early that every revocation covers it.
 const UNDATED_S: u64 = 1;
 
 impl Tables {
@@ -47,7 +48,8 @@ impl Tables {
         (logins, options.unwrap_or_default())
     }
 
-    /// Returns whether `here` is unknown while one of `others` is known: registered, owned, or with a session.
+    /// Returns whether the terminal `here` is unknown while one of `others` is known. A terminal is known if it is
+    /// registered, has an owner, or has a session.
     pub fn is_known_elsewhere(&self, here: &(AppId, TerminalId), others: &[(AppId, TerminalId)]) -> bool {
         let is_known = |(app, id): &(AppId, TerminalId)| {
             self.terminal_no(*app, id).is_some() || self.owner(*app, id).is_some()
@@ -60,12 +62,12 @@ impl Tables {
         self.ask(|view| Ok(view.login_counts))
     }
 
-    /// Returns the user with this name.
+    /// Returns the password user with this name.
     pub fn user(&self, app: AppId, name: &str) -> Option<UserRow> {
         self.ask(|view| read(view, &keys::user(app, name)))
     }
 
-    /// Returns up to `limit` of an app's users whose names follow `after`, sorted by name.
+    /// Returns up to `limit` of an app's password users whose names follow `after`, sorted by name.
     pub fn users(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, User)> {
         self.ask(|view| {
             let from = keys::after(keys::user(app, after));
@@ -80,25 +82,26 @@ impl Tables {
         })
     }
 
-    /// Returns the users that one change, numbered by [`LoginCounts::voided`], replaced or removed, if that is still
-    /// stored.
+    /// Returns the password users that one change replaced or removed, if that record is still stored. `ordinal` is the
+    /// value of [`LoginCounts::voided`] after the change.
     pub fn voided_users(&self, ordinal: u64) -> Option<VoidedUsers> {
         self.ask(|view| read(view, &keys::voided_users(ordinal)))
     }
 
-    /// Returns a credential's effective issue time, or `None` if it is not admitted. An undated one has no `issued_at`.
+    /// Returns a credential's effective issue time, or `None` if the credential is not admitted. `issued_at` is `None`
+    /// for a credential without an issue time, such as a password.
     pub fn admitted_since(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> Option<u64> {
         let issued_at = self.login_date(app, id, issued_at);
         (self.standing(app, id, issued_at) == Standing::Admitted).then_some(issued_at)
     }
 
-    /// Returns the date of a login's connection, unless the login is refused.
+    /// Returns the issue time to record for a login's connection, or `None` if the login is refused.
     ///
-    /// This is the earliest valid date, whatever the login's own. So the next sign-out or revocation covers it, even if that
-    /// is already under way or the issuer's clock runs ahead.
+    /// This is the earliest time that is not revoked, whatever `issued_at` is. So the next sign-out or revocation
+    /// covers the connection, even if it is already under way or the issuer's clock runs ahead.
     pub fn login_admitted_since(&self, login: &Login, issued_at: Option<u64>) -> Option<u64> {
         let (app, id) = (login.app, &login.terminal.id);
-        // Read first, so that a sign-out during the checks covers it too.
+        // Read before the checks, so that a sign-out during them also covers the returned time.
         let date = self.revoked_until(app, id).saturating_add(1);
         if self.may_be_of_former_user(login) {
             return None;
@@ -112,8 +115,9 @@ impl Tables {
         .then_some(date)
     }
 
-    /// Returns whether users sign in on the terminal, and the login is not known to be the current user's or the device's.
-    /// Its date proves nothing then, because an identity provider goes on refreshing the tokens of a user who has left.
+    /// Returns whether a login may belong to a user who has left the terminal: users sign in on this terminal, and the
+    /// login is not known to be the current user's or the device's. Its issue time proves nothing then, because an
+    /// identity provider goes on refreshing the tokens of a user who has left.
     pub fn may_be_of_former_user(&self, login: &Login) -> bool {
         self.terminal_no(login.app, &login.terminal.id)
             .filter(|no| self.ask(|view| read::<SignInRow>(view, &keys::sign_in(*no))).is_some())

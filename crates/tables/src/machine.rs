@@ -80,7 +80,8 @@ impl StateMachine {
         self.apply_observed(entries, membership, effects, || ())
     }
 
-    /// Like [`Self::apply`], and calls `after_slice` whenever a slice is committed. A large entry ends its slice.
+    /// Like [`Self::apply`], and calls `after_slice` after each slice, a run of entries that is written atomically. A
+    /// large entry ends its slice.
     pub fn apply_observed(
         &mut self,
         entries: Vec<(EntryPosition, Option<CommandBatch>)>,

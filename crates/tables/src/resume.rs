@@ -1,7 +1,7 @@
 //! Checks the terminals that an edge reports when it resumes.
 //!
-//! An edge's terminals are scattered among those of all other edges, so reading a row of each would load one block of
-//! the database per terminal. The usual terminal is therefore checked in sets and indexes alone.
+//! An edge's terminals are scattered among those of all other edges, so reading a row of each would load one RocksDB
+//! block per terminal. Most terminals are therefore checked only against sets and indexes.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -20,8 +20,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns for each report whether its terminal is certainly still registered and admitted. The others must be
-    /// checked one by one.
+    /// Returns for each report whether its terminal is certainly still registered and not revoked. The caller must
+    /// check a report with `false` individually.
     pub fn surely_admitted(&self, reports: &[BindingReport]) -> Vec<bool> {
         let mut all: Vec<bool> = self.ask(|view| {
             let mut known = Known::default();

@@ -73,7 +73,7 @@ pub(super) fn expanded<'a>(
     let mut names = 0;
     audience.change_leaves(&mut |leaf, _| {
         let Audience::Saved(name) = leaf else { return };
-        // The audience is refused whatever follows, and the rest could take hundreds of megabytes.
+        // The audience is already too large and will be refused. Expanding the rest could take hundreds of megabytes.
         if names > TERMINALS_PER_CALL_MAX {
             return;
         }

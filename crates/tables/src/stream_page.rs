@@ -26,7 +26,7 @@ pub struct ReceiptDelta {
 pub struct ReceiptRow {
     /// The log index of the deltas' entry. For a coalesced row, the index at which it was read.
     pub index: u64,
-    /// The time of that index, in milliseconds since the epoch.
+    /// The log time at `index`, in milliseconds.
     pub at_ms: u64,
     /// Whether the row holds a push's whole state at `index`, instead of the changes of one entry.
     pub is_coalesced: bool,

@@ -26,27 +26,32 @@ use crate::{
 /// The indexed queues, in the order of their keys.
 const QUEUES: [Queue; 6] =
     [Queue::Session, Queue::Will, Queue::Expiry, Queue::Release, Queue::Retained, Queue::Fallback];
-/// So many of the items that have become due since the last search are opened to find their apps.
+/// The maximum number of items that one search reads to find their apps: the oldest due item, and those that have
+/// become due since the last search.
 const OPENED_MAX: usize = 64;
-/// During a backlog, a search also looks into the queues of this many apps.
+/// The number of apps whose own indexes one search checks, if the items that it read may not show every app with due
+/// items.
 const APPS_SEARCHED_MAX: usize = 512;
-/// Indexes the deadlines whose pushes were purged below level 9. No app has this id.
+/// The app under which deadlines are indexed if their pushes were purged below level 9. No app has this id.
 pub(crate) const NO_APP: AppId = AppId(0);
-/// Indexing reads an item and its owner, and writes one row. Apply depends on this.
+/// The cost in rows of indexing one item: it reads the item and its push or terminal, and writes one row. Apply depends
+/// on this.
 const ROWS_PER_INDEXED: usize = 3;
 
 /// The apps that have due items in one queue, as far as successive searches have found them.
 #[derive(Debug, Default)]
 pub struct DueApps {
     apps: BTreeSet<AppId>,
-    /// The end of the last search. Earlier items are not read again, because turns leave tombstones among them.
+    /// The time up to which the last search read the queue. Earlier items are not scanned again, because serving the
+    /// apps in turn leaves tombstones among them.
     searched_ms: u64,
-    /// Selects the apps to search, in a cluster with too many for one search.
+    /// Which page of `APPS_SEARCHED_MAX` apps was checked last, in a cluster with too many apps for one search.
     round: usize,
 }
 
 impl Tables {
-    /// Returns apps with an item in `queue` before `before_ms`, in ascending order, or `None` until the queue is indexed.
+    /// Returns apps with an item in `queue` before `before_ms`, in ascending order, or `None` until the queue is
+    /// indexed.
     pub fn apps_due(&self, queue: Queue, before_ms: u64, known: &mut DueApps) -> Option<Vec<AppId>> {
         self.ask(|view| {
             let Some(oldest) = due(view, queue, None, before_ms, 1)?.pop() else {
@@ -96,7 +101,8 @@ impl DueApps {
 
 #[cfg(feature = "testing")]
 impl Tables {
-    /// Returns the rows that the index lacks or has too many, once it is built. Ignores the rows of deadlines that are gone.
+    /// Returns the keys that are missing from the index by app, or that are in it without an item. Returns none until
+    /// the index is built, and ignores leftover rows of fallback deadlines.
     pub fn wrong_timers(&self) -> Vec<Vec<u8>> {
         self.ask(|view| {
             let (mut wrong, all_apps) = (Vec::new(), || view.apps.keys().copied().chain([NO_APP]));
@@ -157,8 +163,8 @@ pub(crate) fn due(
     Ok(due)
 }
 
-/// Returns up to `limit` keys that are due at the entry's time, with one of each app in turn. Without `apps`, returns
-/// the earliest ones.
+/// Returns up to `limit` keys that are due at the entry's time, taking one from each of `apps` in turn. If `apps` is
+/// empty, returns the earliest keys of the whole queue.
 pub(crate) fn in_turns(
     txn: &Txn<'_>,
     queue: Queue,
@@ -179,7 +185,7 @@ pub(crate) fn in_turns(
     Ok(ranked.into_iter().map(|(_, key)| key).take(limit).collect())
 }
 
-/// Adds the key of a terminal's session or will to its queue.
+/// Adds the key of a terminal's session expiry or delayed will to its queue, and from level 9 to the index by app.
 pub(crate) fn put_of_terminal(txn: &mut Txn<'_>, no: TerminalNo, key: Key) -> Result<(), StoreError> {
     match indexed_app(txn, no)? {
         Some(app) => txn.put_timer(app, key, &()),
@@ -197,7 +203,8 @@ pub(crate) fn delete_of_terminal(txn: &mut Txn<'_>, no: TerminalNo, key: Key) ->
     Ok(())
 }
 
-/// Must be called when the cluster reaches level 9.
+/// Starts indexing the existing items by app, and defers what exceeds the entry's budget. Must be called when the
+/// cluster reaches level 9.
 pub(crate) fn begin_index(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     match index_step(txn, &Key::new())? {
         Some(_) => deferred::append(txn, QueueId::Timers, Work::IndexTimers),

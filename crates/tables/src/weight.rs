@@ -1,7 +1,7 @@
 //! Estimates the work of a command from its contents alone, in [rows](crate::storage::budget).
 //!
-//! The proposer limits the weight of a log entry. Work beyond the weight depends on the stored data, and must be charged
-//! to the entry's budget and deferred. Debug builds check that for every entry.
+//! The proposer limits the weight of a log entry. Work beyond the weight depends on the stored data, and must be
+//! charged to the entry's budget and deferred. Debug builds check that for every entry.
 
 use cluster_proto::{
     AppId, Audience, Outcome, TerminalSet,
@@ -19,18 +19,18 @@ use cluster_proto::{
 
 use crate::{Tables, backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS, terminal::connected};
 
-/// The proposer adds no further call to an entry that would weigh more than this.
+/// The maximum weight of a log entry. The proposer adds no further call to an entry that would exceed it.
 pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
 
-/// A command that changes a few rows.
+/// The weight of a command that changes a few rows.
 const SMALL: u64 = 4;
-/// Opening or ending a session, or changing the user of a terminal.
+/// The weight of opening or ending a session, or of changing the user of a terminal.
 const SESSION: u64 = 32;
-/// Registering or changing a terminal, apart from its tags.
+/// The weight of registering or changing a terminal, apart from its tags.
 const TERMINAL: u64 = 4;
-/// The devices that a user is expected to have.
+/// The number of devices that a user is expected to have.
 const TERMINALS_PER_ALIAS: u64 = 4;
-/// A step of background work fills an entry.
+/// The weight of a step of deferred work, which fills an entry.
 const STEP: u64 = ENTRY_WEIGHT_MAX;
 
 impl Tables {
@@ -39,8 +39,9 @@ impl Tables {
         weight(body) + self.weight_of_topics(body)
     }
 
-    /// Reads some filters, so that [`Self::weight_of_topics`] knows the broad ones before their first push. Begins with an
-    /// empty `cursor`, and returns the next one until all are read.
+    /// Reads one page of the filter index, so that [`Self::weight_of_topics`] knows the filters with many subscribers
+    /// before their first push. Pass an empty `cursor` first. Returns the next cursor, or `None` once all filters are
+    /// read.
     pub fn weigh_filters(&self, cursor: &[u8]) -> Option<Vec<u8>> {
         self.ask(|view| {
             let rest = self.filter_costs().load(view, cursor, view.agreed.step_rows as usize)?;
@@ -53,7 +54,8 @@ impl Tables {
         self.view().agreed.step_rows.into()
     }
 
-    /// Returns `false` if the [weight](Self::weight_of_topic) of every topic is 0.
+    /// Returns whether any filter may have enough subscribers to add weight. If not, the
+    /// [weight](Self::weight_of_topic) of every topic is 0.
     pub fn may_have_broad_filters(&self) -> bool {
         !self.filter_costs().is_empty()
     }
@@ -63,8 +65,8 @@ impl Tables {
         self.filter_costs().of_topic(app, topic)
     }
 
-    /// Estimates the rows that a command's pushes write for the subscribers of their topics. That work cannot be deferred,
-    /// because a push is accepted with its audience.
+    /// Estimates the rows that a command's pushes write for the subscribers of their topics. That work cannot be
+    /// deferred, because a push is accepted with its audience.
     pub fn weight_of_topics(&self, body: &CommandBody) -> u64 {
         let of_topic = |audience: &Audience, app, topic: &str| match audience {
             Audience::Topic => self.weight_of_topic(app, topic),
@@ -107,7 +109,7 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::WithHanded(handed, body) if matches!(**body, Body::Unsubscribe { .. }) => {
             len(&handed.pushes) * SMALL + weight(body)
         }
-        // A deletion's own weight includes the sessions.
+        // The weight of a deletion already includes ending the terminals' sessions.
         Body::WithHanded(_, body) if is_deletion(body) => SMALL + weight(body),
         Body::WithHanded(handed, body) => handed.terminals.len() * SESSION + weight(body),
 
@@ -128,7 +130,8 @@ pub fn weight(body: &CommandBody) -> u64 {
             bundle.pushes.heads().enumerate().map(of_push).sum()
         }
         Body::RecordReceipts { items, steps } => {
-            // Such a receipt completes a withdrawal, which also reads why and whether the push was written elsewhere.
+            // A `NotWritten` receipt completes a withdrawal, so apply also reads the reason for the withdrawal and
+            // whether another connection wrote the push.
             let withdrawals = items.iter().filter(|item| item.outcome == Outcome::NotWritten).count() as u64;
             items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + (withdrawals + len(steps)) * SMALL
         }
@@ -249,12 +252,12 @@ fn of_bundled_option(option: &AcceptOption) -> u64 {
     match option {
         AcceptOption::Category(_) => 0,
         AcceptOption::Labels(labels) => 1 + len(&labels.0),
-        // The push may get rows of its own.
+        // With any other option, the push may be stored in rows of its own instead of in the bundle.
         _ => SMALL + TERMINALS_PER_ALIAS,
     }
 }
 
-/// Estimates the rows that a push writes if its audience turns out so small that each terminal gets its own.
+/// Estimates the per-terminal rows that a push writes if its audience turns out to be small.
 fn of_small_audience(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
     let terminals = match &push.audience {
         Audience::Terminals(ids) | Audience::Known(ids) => len(ids),
@@ -262,7 +265,7 @@ fn of_small_audience(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
         _ => u64::MAX,
     };
     let has_fallback = options.iter().any(|option| matches!(option, AcceptOption::Fallback(_)));
-    // The weight of a topic has its owed rows.
+    // The owed rows of a push to `Audience::Topic` are counted by `weight_of_topics`.
     let kinds_of_rows = [push.audience != Audience::Topic, push.options.collapse_key.is_some(), has_fallback];
     terminals.min(SMALL_AUDIENCE_MAX as u64) * kinds_of_rows.into_iter().map(u64::from).sum::<u64>()
 }
@@ -367,7 +370,8 @@ pub fn weight_of_set(set: &TerminalSet) -> u64 {
     of_set(set)
 }
 
-/// A few terminals of a push have a row each, and many share the sets of their blocks.
+/// Returns the weight of a set of terminals: a row each for up to 64, and little for more, which share one set per
+/// block.
 fn of_set(set: &TerminalSet) -> u64 {
     set.len().min(64) + set.len() / 256
 }

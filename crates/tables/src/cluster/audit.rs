@@ -33,7 +33,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, act: Act) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Returns the shelf for a record, and the app that owns the shelf.
+/// Returns the audit list (shelf) that a record goes to, and the app that owns the list, or `None` for the cluster.
 fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError> {
     if act.shelf == Shelf::Administration {
         return Ok((None, act.shelf));
@@ -42,7 +42,8 @@ fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError>
     Ok((app, if app.is_some() { act.shelf } else { Shelf::Routine }))
 }
 
-/// Returns the app of a routine record, given the owner of its shelf. Only such records name users.
+/// Returns the app of a routine audit record, or `None` for other records, which name no users. `owner` is the app
+/// whose list (shelf) holds the record, or `None` for the cluster's.
 pub(super) fn routine_app(
     tables: &impl Read,
     owner: Option<AppId>,
@@ -55,8 +56,8 @@ pub(super) fn routine_app(
     }
 }
 
-/// Replaces an app's erased users in the records of a routine shelf, from an ordinal on and as far as the budget allows.
-/// Returns the ordinal at which to continue.
+/// Redacts an app's erased users in the routine audit records of `owner` (an app, or `None` for the cluster), from the
+/// ordinal `from` on and as far as the budget allows. Returns the ordinal at which to continue, or `None` when done.
 pub(crate) fn redact(
     txn: &mut Txn<'_>,
     (app, erased): (AppId, Erased),
@@ -83,8 +84,8 @@ pub(crate) fn redact(
     Ok(None)
 }
 
-/// Keeps the shelves of an app that is being removed, and makes room for them by deleting up to `limit` records of the
-/// app that was deleted first. Returns whether that is finished.
+/// Adds an app that is being removed to the deleted apps whose audit records are kept. If there are too many, it first
+/// deletes up to `limit` records of the app that was deleted first. Returns `false` if it must be called again.
 pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     if txn.level() < Level::V0_3 || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
         return Ok(true);
@@ -92,7 +93,7 @@ pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Resul
     let DeletedApps(mut kept) = txn.read(&keys::audited_deleted_apps())?.unwrap_or_default();
     if kept.len() >= DELETED_APPS_MAX {
         let first = kept.remove(0);
-        // Without its counts, readers take the shelves for empty.
+        // Once its counts are deleted, readers see no records of that app.
         Shelf::OF_APP.into_iter().for_each(|shelf| txn.delete(keys::audit_count(Some(first), shelf)));
         let records = txn.keys(&keys::audit_of(first), limit)?;
         let is_last = records.len() < limit;

@@ -21,12 +21,12 @@ use crate::{
     },
 };
 
-/// A shelf of an app, or of the cluster.
+/// One of the bounded lists (shelves) of the audit log, and the app that owns it, or `None` for the cluster.
 type Place = (Option<AppId>, Shelf);
 
 impl Tables {
-    /// Returns the first `limit` records whose number is above `after` and whose time is not before `since_ms`, oldest
-    /// first. With `app`, reads only the shelves of that app and of the cluster.
+    /// Returns the first `limit` audit records whose number is above `after` and whose time is not before `since_ms`,
+    /// oldest first. With `app`, reads only the lists of that app and of the cluster.
     pub fn audit(&self, app: Option<AppId>, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
         self.ask_snapshot(|tables| {
             let ordinals = |place| wanted(tables, place, |row| row.no > after && row.at_ms >= since_ms);
@@ -45,8 +45,9 @@ impl Tables {
         })
     }
 
-    /// Returns the lowest number that a record of this app can have; earlier records with its name belong to a deleted
-    /// app. If the record of a deletion may have been evicted, so do all records before the oldest one that is kept.
+    /// Returns the lowest number that an audit record of this app can have; earlier records with its name belong to a
+    /// deleted app. If older administration records were evicted, one of them may have been such a deletion, so the
+    /// result is at least the number of the oldest one that is kept.
     pub fn audit_begin(&self, app: AppId, name: &str) -> u64 {
         if app == AppId::DEFAULT {
             return 0;
@@ -108,7 +109,7 @@ fn merged(
     Ok(rows)
 }
 
-/// Returns the shelves of the cluster, and those of `app` or, for `None`, of all apps.
+/// Returns the audit lists (shelves) of the cluster, and those of `app` or, for `None`, of all apps.
 fn places(tables: &impl Read, app: Option<AppId>) -> Result<Vec<Place>, StoreError> {
     let apps: BTreeSet<_> = match app {
         Some(app) => BTreeSet::from([app]),
@@ -122,13 +123,14 @@ fn places(tables: &impl Read, app: Option<AppId>) -> Result<Vec<Place>, StoreErr
     Ok(Shelf::OF_CLUSTER.into_iter().map(|shelf| (None, shelf)).chain(of_apps).collect())
 }
 
-/// Returns the ordinals of the records that a shelf still holds.
+/// Returns the ordinals of the records that an audit list (shelf) still holds.
 fn kept(tables: &impl Read, (app, shelf): Place) -> Result<Range<u64>, StoreError> {
     let count: u64 = read(tables, &keys::audit_count(app, shelf))?.unwrap_or(0);
     Ok(count.saturating_sub(RECORDS_MAX)..count)
 }
 
-/// Finds the first wanted record by binary search, and returns the ordinals from there to the end of the shelf.
+/// Finds the first record of an audit list (shelf) that satisfies `is_wanted` by binary search, and returns the
+/// ordinals from there to the end of the list.
 fn wanted(
     tables: &impl Read,
     place: Place,

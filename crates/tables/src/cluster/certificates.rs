@@ -1,4 +1,5 @@
-//! Stores the public certificate with the state of its orders, and the hosts that operators have given to nodes.
+//! Stores the public certificate with the state of its ACME orders, and the host names that operators have set for
+//! nodes' certificates.
 
 use cluster_proto::{
     NodeId,

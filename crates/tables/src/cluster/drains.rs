@@ -22,8 +22,8 @@ impl Tables {
     }
 }
 
-/// Drains a node, unless all nodes that it relies on are drained. Apply makes this check, not the proposer, so that of
-/// two drains that rely on each other's node only the first succeeds.
+/// Drains a node, unless all of `relies_on`, the nodes that could take over its work, are drained. Apply makes this
+/// check, not the proposer, so that of two drains that rely on each other's node only the first succeeds.
 pub(crate) fn drain(
     txn: &mut Txn<'_>,
     node: NodeId,

@@ -65,8 +65,8 @@ impl Tables {
         self.ask(|view| refusals::find(view, origin))
     }
 
-    /// Returns for each lane the last sequence number before the first remembered refusal. The results of later
-    /// commands may have to be sent to the edge again.
+    /// Returns for each lane the sequence number before its first remembered refusal, or its last number if it has
+    /// none. The results of later commands may have to be sent to the edge again.
     pub fn edge_answered(&self, edge: NodeId) -> Vec<(Lane, u64)> {
         let seqs = self.edge_seqs(edge).map(|(_, seqs)| seqs).unwrap_or_default();
         let upto = |(lane, seq): (Lane, u64)| {
@@ -77,8 +77,9 @@ impl Tables {
     }
 }
 
-/// Admits each numbered command of an edge once (I13). For a command that must not be applied, returns the result for
-/// the edge. The parts of a bundle share a number.
+/// Checks an edge's numbered command, so that each is applied once and in order (I13). Returns `None` if the command is
+/// to be applied, and otherwise the result for the edge. The parts of a bundle share a number, which the last part uses
+/// up.
 pub(crate) fn admit(
     txn: &mut Txn<'_>,
     origin: &Origin,
@@ -108,7 +109,7 @@ pub(crate) fn admit(
     Ok(None)
 }
 
-/// Returns how far an edge's next bundle is applied.
+/// Returns how many messages of an edge's partly applied bundle are decided, and which of them were refused.
 pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgress, StoreError> {
     let row = if txn.level() >= Level::V0_4 { txn.read(&keys::bundle_progress(edge))? } else { None };
     Ok(row.unwrap_or_default())

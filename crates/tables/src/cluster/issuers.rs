@@ -23,12 +23,13 @@ use crate::{
 };
 
 impl Tables {
-    /// The token that issued this one, if that is recorded.
+    /// Returns the API token that issued the token `id`, if that is recorded.
     pub fn token_issuer(&self, id: &str) -> Option<Issuer> {
         self.ask(|view| read::<IssuerRow>(view, &keys::token_issuer(id))).map(|row| row.issuer)
     }
 
-    /// The ids of the matching tokens that have issued others, expired ones too. Reads all links.
+    /// Returns the ids of the tokens that have issued others and satisfy `is_meant`, including expired ones. Reads the
+    /// issuer of every token.
     pub fn issuers(&self, is_meant: impl Fn(&Issuer) -> bool) -> BTreeSet<String> {
         self.ask_snapshot(|tables| {
             let mut ids = BTreeSet::new();
@@ -41,7 +42,7 @@ impl Tables {
         })
     }
 
-    /// Visits each listed token that one of `issuers` issued, directly or through other tokens.
+    /// Visits each stored API token that one of `issuers` issued, directly or through other tokens.
     pub fn visit_issued(&self, issuers: &BTreeSet<String>, mut visit: impl FnMut(TokenRow)) {
         self.ask_snapshot(|tables| {
             let mut open: Vec<_> = issuers.iter().cloned().collect();
@@ -53,7 +54,7 @@ impl Tables {
                     if let Some(token) = read(tables, &keys::token(id))? {
                         visit(token);
                     }
-                    // A token has one issuer, so only those that the search began with can come twice.
+                    // A token has one issuer, so only those in `issuers` could be queued twice.
                     if !issuers.contains(id) {
                         open.push(id.to_owned());
                     }
@@ -68,7 +69,7 @@ impl Tables {
 pub(super) fn note(txn: &mut Txn<'_>, id: &str, issuer: Issuer) -> Result<(), StoreError> {
     let above = keys::token_issuer(&issuer.id);
     if let Some(row) = txn.read::<IssuerRow>(&above)? {
-        // By then every token that exists now has expired.
+        // The issuer's link to its own issuer is kept until every token that exists now has expired.
         let kept_until_ms = txn.now_ms().saturating_add(TTL_MAX_S * 1_000 + CLOCKS_DIFFER_MS);
         txn.put(above, &IssuerRow { kept_until_ms, ..row });
     }
@@ -77,7 +78,8 @@ pub(super) fn note(txn: &mut Txn<'_>, id: &str, issuer: Issuer) -> Result<(), St
     Ok(())
 }
 
-/// Removes the link of an expired token, or queues the token again for the time at which the link may go.
+/// Removes the record of who issued an expired token. If tokens that it issued may still be valid, queues the token
+/// again for the time at which the record can be removed.
 pub(super) fn expire(txn: &mut Txn<'_>, id: &str) -> Result<(), StoreError> {
     if txn.level() < Level::V0_3 {
         return Ok(());

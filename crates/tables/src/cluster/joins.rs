@@ -15,15 +15,18 @@ use crate::{
     },
 };
 
-/// Node ids skip at least this much when log entries are lost.
+/// The minimum number of node ids that are skipped when log entries are lost.
 const IDS_SKIPPED_MIN: u64 = 1_000;
-/// 2026-01-01. People type node ids, so the clock counts from a recent day.
+/// 2026-01-01 in Unix seconds. After log entries are lost, node ids derive from the seconds since this time. It is
+/// recent so that the ids stay short, because people type them.
 const CLOCK_FROM_S: u64 = 1_767_225_600;
-/// Keeps the ids below the ten digits of autoscaled edges, whatever the clock reads.
+/// The seconds from which node ids derive wrap around at this value. That keeps the ids below the ten-digit ids of
+/// autoscaled edges, whatever the clock reads.
 const CLOCK_PERIOD_S: u64 = 900_000_000;
 
 impl Tables {
-    /// Returns the state of joining, if the cluster has ever had a join token.
+    /// Returns the join tokens, the waiting nodes and the last assigned node id, if the cluster has ever had a join
+    /// token.
     pub fn joins(&self) -> Option<JoinsRow> {
         self.ask(|view| read(view, &keys::joins()))
     }
@@ -61,7 +64,8 @@ pub(super) fn change(txn: &mut Txn<'_>, change: JoinChange) -> Result<Applied, S
     Ok(result)
 }
 
-/// Called when log entries are lost. They may have used or revoked any token, assigned ids, and removed waiting nodes.
+/// Discards all join tokens and waiting nodes, and skips node ids, after log entries were lost. Those entries may have
+/// used or revoked any token, assigned ids, and removed waiting nodes.
 ///
 /// The next id derives from the clock, because an edge that joined another successor of the same data may link here.
 pub(crate) fn skip_lost(txn: &mut Txn<'_>, wall_ms: u64) -> Result<(), StoreError> {

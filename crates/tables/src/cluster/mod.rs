@@ -59,7 +59,7 @@ impl Tables {
         self.view().agreed.settings
     }
 
-    /// Returns the offset between log time and true time.
+    /// Returns the offset between log time and wall-clock time.
     pub fn time(&self) -> TimeRow {
         self.view().agreed.time
     }
@@ -92,7 +92,8 @@ pub(super) fn raise(
             txn.put(keys::cluster_id(), &id);
             txn.agreed.id = Some(id);
         }
-        // A new cluster starts at the first level too, but gets its first key only after it has left that level.
+        // Only an upgraded cluster keeps refusing unknown ids by default. A new cluster starts at the first level too,
+        // but gets its first signing key only after it has left that level.
         if before == Level::V0_1 && level >= Level::V0_3 && txn.head.signing_keys > 0 {
             txn.put(keys::unknown_ids_default(), &UnknownIds::Refuse);
         }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 impl Tables {
-    /// The setting `publish-ttl` that is in force; 0: as long as the session that is owed the message.
+    /// Returns the `publish-ttl` in force. 0 means that a message is kept as long as the session that is owed it.
     pub fn publish_ttl_ms(&self) -> u64 {
         self.ask(|view| in_force(view, &view.agreed))
     }
@@ -39,7 +39,8 @@ fn in_force(tables: &impl Read, agreed: &Agreed) -> Result<u64, StoreError> {
     Ok(if is_changed { default_ms } else { 0 })
 }
 
-/// The time to live of a will that gives this one, or none. Apply cannot depend on a node's `push.ttl_max`.
+/// Returns the time to live of a will whose message expiry is `asked_ms`, or the default if it has none. The cap is
+/// `PUSH_TTL_MAX`, because apply cannot depend on a node's `push.ttl_max`.
 pub(crate) fn of_will(txn: &Txn<'_>, asked_ms: Option<u64>) -> Result<u64, StoreError> {
     let max_ms = PUSH_TTL_MAX.as_millis() as u64;
     match asked_ms {

@@ -1,9 +1,9 @@
 //! Remembers which numbered commands of edges were refused, and why.
 //!
 //! A refused command uses up its sequence number, like a successful one, and the response may be lost with the link.
-//! Without this record, an edge that sends the command again would take the duplicate for a success. A refusal is kept until
-//! the edge must have had its response, and no message can name it as its [`Predecessor`]. Below level 9, the last 1,024 of
-//! a lane are kept, without reasons.
+//! Without this record, an edge that sends the command again would take the duplicate for a success. A refusal is kept
+//! until the edge must have received its response and no new message can name it as its [`Predecessor`]. Below level 9,
+//! the last 1,024 refusals of a lane are kept, without reasons.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -60,7 +60,7 @@ fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<
             Lane::Receipts => REFUSALS_REMEMBERED as u64,
         };
         let needed = key_of(origin.seq.saturating_sub(remembered));
-        // Removing more than is added keeps the rows few.
+        // Each new row removes up to two outdated ones, so that those do not accumulate.
         let oldest = txn.keys(&keys::refusals_of(origin.edge, place(origin.lane)), 2)?;
         oldest.into_iter().filter(|key| *key < needed).for_each(|key| txn.delete(key));
     }
@@ -81,7 +81,8 @@ fn remember_number(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreError>
     Ok(())
 }
 
-/// Returns the refusals of a command's messages. One without a stored reason counts as over a quota.
+/// Returns which messages of a command were refused, and why. A refusal from below level 9 has no stored reason, and is
+/// reported as `RefuseReason::Quota`.
 pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults, StoreError> {
     let row = read::<RefusalsRow>(tables, &keys::refusals(origin.edge, place(origin.lane), origin.seq))?;
     let stored = row.unwrap_or_default().0.into_iter().find(|(seq, _)| *seq == origin.seq);
@@ -98,7 +99,8 @@ pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults,
     Ok(results)
 }
 
-/// Looks up the predecessors of one command's messages. They usually share a row, which is read once.
+/// Looks up whether the predecessors of one command's messages were refused. Their refusals are usually in the same
+/// row, which is read once and cached here.
 #[derive(Default)]
 pub(crate) struct Earlier(BTreeMap<Key, RefusalsRow>);
 
@@ -126,7 +128,7 @@ impl Earlier {
     }
 }
 
-/// Returns the lowest number of a lane whose refusal is remembered.
+/// Returns the lowest sequence number of a lane whose refusal is remembered.
 pub(super) fn first(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Option<u64>, StoreError> {
     if let Some(first) = numbers(tables, edge, lane)?.first() {
         return Ok(Some(*first));
@@ -151,7 +153,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Returns the numbers that were refused below level 9, ascending.
+/// Returns a lane's sequence numbers that were refused below level 9, in ascending order.
 fn numbers(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Vec<u64>, StoreError> {
     Ok(read::<RefusedRow>(tables, &keys::edge_refused(edge, place(lane)))?.unwrap_or_default().seqs)
 }

@@ -18,7 +18,8 @@ use crate::{
     },
 };
 
-/// Stored under [`keys::deadlines_restarted`] until the time of the restart is known.
+/// The value under [`keys::deadlines_restarted`] while a restart of the fallback deadlines waits for an entry that has
+/// a time.
 pub(crate) const RESTART_REQUESTED: u64 = u64::MAX;
 
 impl Tables {
@@ -27,8 +28,8 @@ impl Tables {
         self.ask(|view| read(view, &keys::restoration()))
     }
 
-    /// Returns whether this cluster is a rehearsal. A rehearsal has production's settings, and must not use the
-    /// buckets, CAs and other services that those name.
+    /// Returns whether this cluster was restored as a rehearsal. A rehearsal has production's settings, and must not
+    /// use the buckets, CAs and other services that those name.
     pub fn is_rehearsal(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as a rehearsal.
         !self.ask(|view| {
@@ -55,7 +56,7 @@ impl Tables {
         self.restoration().is_some_and(|state| state.is_delivery_paused)
     }
 
-    /// Returns the restores and recoveries after a log index, merged into one gap.
+    /// Returns the periods of data that restores and recoveries after a log index have lost, merged into one gap.
     pub fn gap_after(&self, index: u64) -> Option<Gap> {
         let later = self.ask(gaps).into_iter().filter(|gap| index < gap.index);
         later.reduce(|first, last| Gap { from_ms: first.from_ms, ..last })
@@ -82,15 +83,16 @@ pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = false;
         txn.put(keys::deadlines_restarted(), &txn.now_ms());
-        // Terminals may have been refused until now, and a short deadline would end during their back-off.
+        // The outage counts as ending now, because terminals may have been refused until now, and a short deadline
+        // would pass while they wait to reconnect.
         if txn.level() >= Level::V0_4 {
             txn.put(keys::outage_ended(), &txn.now_ms());
         }
     }
 }
 
-/// Restarts the deadlines at the next entry that has a time. In a leader's blank entry, log time is still that from
-/// before the outage.
+/// Requests that the fallback deadlines restart at the next entry that has a time. They cannot restart in a leader's
+/// blank entry, where log time is still that from before the outage.
 pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = true;
@@ -98,7 +100,7 @@ pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     }
 }
 
-/// Returns the gaps that restores and recoveries have left, oldest first.
+/// Returns the periods of data that restores and recoveries have lost, oldest first.
 pub(crate) fn gaps(tables: &impl Read) -> Result<Vec<Gap>, StoreError> {
     Ok(read::<Gaps>(tables, &keys::gaps())?.unwrap_or_default().0)
 }

@@ -1,4 +1,5 @@
-//! Records when each kind of settings last changed, so that a change can depend on what its caller has read.
+//! Records when each kind of settings last changed, so that a change can be refused if its caller has read outdated
+//! settings.
 //!
 //! A *revision* is a count of applied commands. All apps share the rows, so there are only a few and none is removed.
 
@@ -6,7 +7,8 @@ use cluster_proto::{Level, audit::Act};
 
 use crate::storage::{error::StoreError, keys, txn::Txn};
 
-/// Must be called for every audited command that is not refused.
+/// If the action changes a kind of settings, records the current command as their revision. Must be called for every
+/// audited command that is not refused.
 pub(crate) fn note(txn: &mut Txn<'_>, act: &Act) {
     if let Some(settings) = act.settings().filter(|_| txn.level() >= Level::V0_4) {
         let revision = txn.head.commands;

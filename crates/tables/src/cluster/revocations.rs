@@ -37,7 +37,7 @@ impl Tables {
     }
 }
 
-/// Adds a revocation to the cluster's room. The leader has checked the limit.
+/// Adds a revocation to the cluster's list. The leader has checked that list's size limit.
 pub(super) fn revoke(txn: &mut Txn<'_>, revocation: Revocation, expires_s: u64) -> Result<(), StoreError> {
     let all = with_added(txn, None, vec![(revocation, expires_s)])?;
     store(txn, None, all);
@@ -73,7 +73,8 @@ fn capacity(txn: &Txn<'_>, app: AppId) -> Result<usize, StoreError> {
     Ok(wanted.min(ALL_APP_REVOCATIONS_MAX.saturating_sub(of_others)))
 }
 
-/// Returns a room's revocations with the new ones added, and without the earlier ones that those cover.
+/// Returns the revocations of `room` (an app, or `None` for the cluster) with the new ones added, and without the
+/// earlier ones that those cover.
 fn with_added(
     txn: &Txn<'_>,
     room: Option<AppId>,
@@ -121,7 +122,7 @@ pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError
     Ok(())
 }
 
-/// Returns the cluster's room, and those of the apps that have revocations.
+/// Returns the cluster's list of revocations, and those of the apps that have any.
 fn rooms(tables: &impl Read) -> Result<Vec<(Option<AppId>, Standing)>, StoreError> {
     let mut rooms = vec![(None, standing(tables, None)?)];
     tables.scan_prefix(&keys::revoked_tokens_of_apps(), &mut |key, bytes| {

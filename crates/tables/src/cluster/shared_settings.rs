@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the cluster's values of settings, from memory. The result is the same `Arc` until they change.
+    /// Returns the settings that are set for the whole cluster, from memory. The result is the same `Arc` until they
+    /// change.
     pub fn shared_settings(&self) -> Arc<SharedSettings> {
         self.view().shared_settings.clone()
     }

@@ -77,7 +77,8 @@ fn records(tables: &impl Read) -> Result<Vec<KeyRecord>, StoreError> {
     installed(tables)?.into_iter().map(record).collect()
 }
 
-/// Removes the private half of every stored key, so install a new key next. The keys still verify.
+/// Removes the private half of every stored key. The keys still verify but cannot sign, so the caller must install a
+/// new key next.
 pub(crate) fn erase_secrets(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     let next = txn.read::<SigningKey>(&keys::next_key())?.map(|key| (keys::next_key(), key));
     for (at, key) in installed(&*txn)?.into_iter().chain(next) {
@@ -86,7 +87,7 @@ pub(crate) fn erase_secrets(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Returns the ids of the installed and announced keys that a rehearsal has created.
+/// Returns the ids of the installed and announced keys that were created in the rehearsal of a restore.
 pub(crate) fn of_rehearsals(tables: &impl Read) -> Result<Vec<String>, StoreError> {
     let all = installed(tables)?.into_iter().map(|(_, key)| key).chain(read(tables, &keys::next_key())?);
     Ok(all.map(|key| key.kid).filter(|kid| kid.starts_with(REHEARSAL_KEY_PREFIX)).collect())

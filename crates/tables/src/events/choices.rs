@@ -19,7 +19,7 @@ use crate::{
 
 /// The bytes of filters that each app may choose regardless of other apps' choices, from level 8 on.
 const OWN_LEN: usize = 2 * 1024;
-/// The size limit of all choices, including those allowances: enough for 2,048 apps, and less than a frame.
+/// The size limit of all apps' choices, including the `OWN_LEN` of each: enough for 2,048 apps, and less than a frame.
 const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {
@@ -50,7 +50,7 @@ pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Ap
     Ok(Applied::Done)
 }
 
-/// Replaces an app's choice, and returns whether the result may be stored.
+/// Replaces an app's choice of events, and returns whether the result is within the size limits.
 pub fn set_choice(choices: &mut Choices, app: AppId, choice: Choice, level: Level) -> bool {
     let before = choices.size();
     choices.by_app.retain(|(of, _)| *of != app);

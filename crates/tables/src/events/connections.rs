@@ -81,7 +81,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, terminal: &TerminalId) -> Re
     Ok(())
 }
 
-/// The end of a connection that its edge has not reported.
+/// Returns the reason for the end of a connection that its edge has not reported: a lost edge, or else a takeover.
 fn unwitnessed(is_lost: bool) -> End {
     End { reason: if is_lost { "edge-lost" } else { "taken-over" }.to_owned(), code: 0 }
 }

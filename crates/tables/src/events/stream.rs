@@ -28,7 +28,7 @@ use crate::{
 
 /// The maximum bytes of events that one command removes, because it has to read them.
 const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
-/// Reading this many bytes of an event costs as much as a row. Apply depends on this.
+/// Reading this many bytes of an event is charged to the budget as one row. Apply depends on this.
 const BYTES_PER_ROW: usize = 2_048;
 
 /// A page of an app's event stream.
@@ -38,7 +38,7 @@ pub struct EventPage {
     pub events: Vec<(u64, Event)>,
     /// Whether events between the cursor and this page were removed, or may have been lost.
     pub has_missed: bool,
-    /// The restores and recoveries between the cursor and this page, merged into one gap.
+    /// The periods that restores and recoveries have lost between the cursor and this page, merged into one gap.
     pub lost: Option<Gap>,
     /// The id after which the next page begins.
     pub upto: u64,
@@ -78,18 +78,20 @@ pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<EventCount, StoreE
     Ok(read(tables, &keys::event_count(app))?.unwrap_or_default())
 }
 
-/// Returns the id to read after to get all stored events, skipping the gaps that precede them.
+/// Returns the id after which a reader gets all of an app's stored events, and none of the restores' gaps that precede
+/// them.
 fn begin(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
     let removed = count(tables, app)?.removed;
     Ok(gap_before_next(tables, app, removed)?.map_or(removed, |gap| gap.event))
 }
 
-/// Returns the id to read after to get only future events, skipping all gaps.
+/// Returns the id after which a reader gets only an app's future events, and none of the gaps of past restores.
 pub(crate) fn end(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
     Ok(count(tables, app)?.last.max(gaps(tables)?.last().map_or(0, |gap| gap.event)))
 }
 
-/// Returns the gaps between an id and the next stored event, merged into one.
+/// Returns the gaps that restores and recoveries have left between the id `after` and the next stored event, merged
+/// into one.
 fn gap_before_next(tables: &impl Read, app: AppId, after: u64) -> Result<Option<Gap>, StoreError> {
     let mut later = gaps(tables)?;
     later.retain(|gap| gap.event > after);
@@ -147,7 +149,7 @@ fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Resul
     }
     page.has_more |= next_gap.is_some();
     if !page.has_more {
-        // The newest events may be erased.
+        // The newest events may have been erased, so the scan may have ended before `last`.
         page.upto = page.upto.max(last);
     }
     Ok(page)
@@ -179,7 +181,8 @@ pub(crate) fn append(
     Ok(())
 }
 
-/// Removes the erased events among `ids`, as far as the budget allows. Returns the id at which to continue.
+/// Removes the events of erased users among `ids`, as far as the budget allows. Returns the id at which to continue, or
+/// `None` when done.
 pub(crate) fn remove_erased(
     txn: &mut Txn<'_>,
     app: AppId,

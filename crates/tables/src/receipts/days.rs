@@ -14,12 +14,12 @@ use crate::{
     },
 };
 
-/// The days that are kept. Apply depends on this.
+/// How many days before the current one keep their counts. Apply depends on this.
 const DAYS_MAX: u32 = 400;
 const DAY_MS: u64 = 86_400_000;
 
 impl Tables {
-    /// Returns the counts of the days from `first` on that have any. A day is counted in UTC, from 1970.
+    /// Returns an app's counts for each day from `first` on that has any. Days are numbered in UTC, from 1970.
     pub fn days(&self, app: AppId, first: u32) -> Vec<(u32, DayRow)> {
         self.ask(|view| {
             let mut days = Vec::new();

@@ -30,13 +30,14 @@ use crate::{
 /// The first byte of a row.
 const ROW_VERSION: u8 = 1;
 
-/// The size at which a part is closed, and above which a set is split. So no row is much larger than twice this.
+/// The size in bytes at which a row is closed and the next one begun, and above which a set is split. So no row is much
+/// larger than twice this.
 const PART_LEN_MAX: usize = 256 * 1024;
 
 /// The number of blocks in each piece of a split set. Their containers take at most [`PART_LEN_MAX`] bytes.
 pub(super) const BLOCKS_PER_DELTA: u32 = 32;
 
-/// The size of a set of four terminals in one block.
+/// The encoded size in bytes of a set of four terminals in one block.
 const FEW_BODY_LEN_MAX: usize = 24;
 
 /// The limit on the bytes that one command purges, because it must read the rows that it deletes.
@@ -101,7 +102,8 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     }
 }
 
-/// Returns the same bytes as [`set_body`] for a few terminals of one block, without building a bitmap.
+/// Returns the same bytes as [`set_body`] without building a bitmap, or `None` unless the set has one to four terminals
+/// of one block.
 #[inline]
 fn body_of_few<'a>(set: &TerminalSet, body: &'a mut [u8; FEW_BODY_LEN_MAX]) -> Option<&'a [u8]> {
     let (head, values) = body.split_at_mut(16);
@@ -114,7 +116,7 @@ fn body_of_few<'a>(set: &TerminalSet, body: &'a mut [u8; FEW_BODY_LEN_MAX]) -> O
         count += 1;
     }
     let [block_0, block_1] = block?.to_le_bytes();
-    // The format's cookie; one container; its key and its size minus one; its offset. Its values follow.
+    // The Roaring format's cookie; one container; its key and its size minus one; its offset. Its values follow.
     head.copy_from_slice(&[0x3a, 0x30, 0, 0, 1, 0, 0, 0, block_0, block_1, count - 1, 0, 16, 0, 0, 0]);
     Some(&body[..16 + 2 * usize::from(count)])
 }
@@ -238,7 +240,8 @@ pub(super) fn count(tables: &impl Read, app: AppId) -> Result<ReceiptCount, Stor
     Ok(read(tables, &keys::receipt_count(app))?.unwrap_or_default())
 }
 
-/// Records that a push was purged. A reader that has missed its deltas is informed of the purge instead.
+/// Records that a push was purged, by raising the app's highest purged id. A coalesced stream reports that id to a
+/// reader that has missed the push's deltas.
 pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), StoreError> {
     let count = count(txn, app)?;
     if push > count.purged {

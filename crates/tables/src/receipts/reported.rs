@@ -16,13 +16,13 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns how many terminals opened a whole push by each button.
+    /// Returns, for each button, how many terminals opened a push with it. `push` is the id of the push, not of a wave.
     pub fn clicks(&self, push: PushId) -> Vec<u64> {
         let count = |button| self.ask(|view| WakeSet::Clicked(button).all(view, push)).len();
         (0..Click::BUTTONS_MAX).map(count).collect()
     }
 
-    /// Returns the button by which a terminal first opened a whole push.
+    /// Returns the button with which a terminal first opened a push. `push` is the id of the push, not of a wave.
     pub fn clicked_by(&self, push: PushId, no: TerminalNo) -> Option<u8> {
         let has = |button: &u8| {
             self.ask(|view| WakeSet::Clicked(*button).block(view, push, no.block())).contains(no.0)
@@ -31,8 +31,9 @@ impl Tables {
     }
 }
 
-/// Ignores a name that is no push of the app, and a push that is not for this terminal or not released to it.
-/// Only a terminal's first `opened` records a button.
+/// Records that a terminal has displayed or opened the named pushes. Ignores a name that is no push of the app, and a
+/// push that is not for this terminal or, from level 9, not released to it. Only a terminal's first `opened` records a
+/// button.
 pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applied, StoreError> {
     let terminal = RoaringBitmap::from_iter([receipts.no.0]);
     let mut known = 0;

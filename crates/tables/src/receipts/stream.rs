@@ -5,7 +5,8 @@
 //! block, the last push to send, and the log index at which the deltas continue. The sets come from the current tables,
 //! so the deltas that follow may repeat terminals.
 //!
-//! With `expand`, a cursor also counts the terminals of its row that have been sent.
+//! If the reader asks for one item per terminal (`expand`), a cursor also counts the terminals of its row that have
+//! been sent.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +66,8 @@ fn page(
     from: StreamCursor,
     limits: PageLimits,
 ) -> Result<ReceiptPage, StoreError> {
-    // From its first step, the removal of an app drops pending pushes regardless of whether they were written.
+    // Once the removal of the app has begun, the stream returns nothing, because the removal drops pending pushes
+    // regardless of whether they were written.
     let removal = read::<AppRow>(tables, &keys::app(from.app()))?.and_then(|row| row.removal);
     if !matches!(removal, None | Some(Removal::Pending(PushId(0)))) {
         return Ok(ReceiptPage::empty(from));
@@ -153,7 +155,7 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
     if next <= upto || page.rows.len() >= limits.rows {
         return Ok(page);
     }
-    // Sent last, so that it covers the pushes that were purged while the others were being sent.
+    // The highest purged id is sent last, so that it covers the pushes that were purged while the sets were being sent.
     let purged = deltas::count(tables, app)?.purged.min(upto);
     let deltas = StreamCursor::deltas(app, then, 0);
     if purged > PushId(0) {

@@ -28,7 +28,8 @@ const ROW_LEN_MORE: usize = 128;
 pub struct Timeline {
     /// The log time, kind and number of terminals of each delta, oldest first.
     pub gained: Vec<(u64, ReceiptKind, u64)>,
-    /// Where to continue. Its `skip` is the number of receipts that were returned so far, without `sent`.
+    /// Where to continue. Its `skip` is the number of receipts that were returned so far, not counting those of the
+    /// state `sent`.
     pub next: StreamCursor,
     /// Whether more of the stream can be read right away.
     pub has_more: bool,
@@ -68,8 +69,8 @@ fn turn(
             ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
         }
     };
-    // Stop reading once all receipts are found. A late acknowledgement removes its terminal from the count of sent, so
-    // those receipts are not counted. They all precede the settlement.
+    // Stop reading once all receipts are found. `sent` receipts are not counted, because a late acknowledgement lowers
+    // the push's count of sent terminals. They all precede the time at which the push settled.
     let (marks, sent) = (count_marks(tables, sets.id)?, counts.of(State::Sent));
     let all =
         counts.audience - counts.of(State::Pending) - sent + counts.reported.iter().sum::<u64>() + marks;
@@ -106,7 +107,7 @@ fn turn(
     Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
 }
 
-/// Returns the number of a push's wake and fallback marks. Each of them is also a receipt.
+/// Returns how many wake outcomes and fallback hand-overs are recorded for a push. Each of them is also a receipt.
 fn count_marks(tables: &impl Read, push: PushId) -> Result<u64, StoreError> {
     let wakes = read::<WakePushRow>(tables, &keys::wake_push(push))?.unwrap_or_default().counts;
     let handed_over = read::<FallbackRow>(tables, &keys::fallback(push))?.map_or(0, |row| row.handed_over);

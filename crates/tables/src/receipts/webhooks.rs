@@ -1,4 +1,5 @@
-//! Stores the webhooks to which receipts, events and fallbacks are posted: their settings, their secrets, and their cursors.
+//! Stores the webhooks to which receipts, events and fallbacks are posted: their settings, their secrets, and their
+//! cursors.
 //!
 //! A webhook gets a new generation whenever it is set, and progress that is reported for an older generation is
 //! ignored.
@@ -158,8 +159,8 @@ fn replace_secret(
     Ok(())
 }
 
-/// Deletes the old secrets if all of them have expired by `at_ms`. Deletes only a row that exists, because any deletion
-/// changes the digest, and there was none below [`Level::V0_2`].
+/// Deletes a webhook's old secrets if all of them have expired by `at_ms`. Deletes the row only if it exists, because
+/// any deletion changes the digest, and versions below [`Level::V0_2`] made no such deletion.
 pub(crate) fn forget_old_secrets(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -206,7 +207,8 @@ pub(crate) fn skip(
     }
     let key = keys::webhook_skipped(app, place.feed());
     let before = txn.read::<SkippedItems>(&key)?.unwrap_or_default();
-    // A new leader skips the last skipped item again, but no earlier ones: the cursor is stored with the count.
+    // A new leader may skip the last skipped item again, which must not count twice. It cannot repeat earlier ones,
+    // because the cursor is stored with the count.
     if before.last != item {
         let last_at_ms = txn.now_ms();
         txn.put(key, &SkippedItems { count: before.count + 1, last_at_ms, last: item });
@@ -214,7 +216,8 @@ pub(crate) fn skip(
     advance(txn, app, generation, place, false)
 }
 
-/// Deletes only a row that exists, so that the digests of earlier levels stay the same.
+/// Deletes the record of a webhook's skipped items. Deletes the row only if it exists, so that the digests of earlier
+/// levels stay the same.
 pub(crate) fn forget_skipped(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<(), StoreError> {
     let key = keys::webhook_skipped(app, feed);
     if txn.get(&key)?.is_some() {

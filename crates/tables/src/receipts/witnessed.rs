@@ -28,7 +28,8 @@ pub(crate) fn record(
         written::record(txn, receipt.push, &receipt.terminals)?;
     }
     txn.noted.reserve(items.len());
-    // The receipts of one push must keep their order.
+    // The receipts of one push must keep their order. So once one is left for the slow path below, all later receipts
+    // up to its push id are too.
     let mut left_upto = PushId(0);
     let mut left = Vec::new();
     for receipt in items {
@@ -60,8 +61,9 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// Applies the usual receipt directly in its bundle: one from a few terminals, for a young push that is pending for
-/// them and not withdrawn. Returns `false`, and changes nothing, for any other receipt.
+/// The fast path for a receipt from a few terminals, for a push that is pending for them, not withdrawn, and *young*
+/// (in a recent bundle without owed rows). Settles them directly in the bundle. Returns `false`, and changes nothing,
+/// for any other receipt.
 fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError> {
     let Some(state) = receipt.outcome.state() else { return Ok(false) };
     if !(1..=DIRECT_TARGETS_MAX as u64).contains(&receipt.terminals.len())
@@ -75,8 +77,9 @@ fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError
     Ok(true)
 }
 
-/// Applies a `NotWritten` receipt, which settles the terminals for which the push is withdrawn, replaced or taken back.
-/// The others stay pending. Returns `false`, and changes nothing, if there are only such others.
+/// Applies a `NotWritten` receipt. It settles the terminals that must no longer get the push, because it is withdrawn,
+/// replaced by a collapse, or stopped for them alone. The others stay pending. Returns `false`, and changes nothing, if
+/// there is no terminal to settle.
 fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Result<bool, StoreError> {
     let terminals = &*receipt.terminals.bitmap();
     let replaced = push.collapsing(txn)? & terminals;
@@ -84,7 +87,7 @@ fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Res
     if decided.is_empty() {
         return Ok(false);
     }
-    // This connection has not written the push, but an earlier one did.
+    // These terminals settle as sent: their current connection has not written the push, but an earlier one did.
     let handed_out = handed_out::targets_around(txn, receipt.push, push.is_broad(), &decided)? & &decided;
     push.settle(txn, &handed_out, State::Sent)?;
     push.settle_taken_back(txn, &replaced)?;

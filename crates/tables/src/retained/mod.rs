@@ -4,8 +4,8 @@
 //! index entry by id; and, if it expires, an entry in the expiry queue and in its index. Reads skip expired messages,
 //! but these count towards quotas until `ExpireRetained` removes them.
 //!
-//! A QoS 0 message that is delivered outside the log always counts as earlier than a subscription, because a duplicate
-//! is better than a loss.
+//! A QoS 0 message that is delivered outside the log always counts as retained before any subscription was made. A
+//! concurrent subscriber may get it twice, which is better than a loss.
 
 pub(super) mod pages;
 pub(super) mod replaced;
@@ -39,7 +39,7 @@ pub(crate) enum Live {
 }
 
 impl Tables {
-    /// Returns the retained message with this id, while it is its topic's value or a session has to resend it.
+    /// Returns the retained message with this id, if it is still its topic's current one or a session has to resend it.
     pub fn retained_by_id(&self, id: PushId) -> Option<RetainedMessage> {
         self.ask(|view| by_id(view, id))
     }
@@ -65,7 +65,8 @@ pub(super) fn retain(
 }
 
 /// Stores a topic's retained message, or removes it if the payload is empty ([MQTT-3.3.1-5] to [MQTT-3.3.1-7]).
-/// `with_push` is the bytes that the message's push will store, for the quota check. A refusal changes nothing.
+/// `with_push` is the size in bytes of the push that is stored with the message, for the quota check. A refusal changes
+/// nothing.
 pub(super) fn keep(
     txn: &mut Txn<'_>,
     message: &Message,
@@ -161,7 +162,7 @@ fn forget(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) {
     }
 }
 
-/// Returns the message of an id, if it is its topic's value or is kept as [`replaced`].
+/// Returns the retained message with this id, if it is still its topic's current one or is kept as [`replaced`].
 pub(super) fn by_id(tables: &impl Read, id: PushId) -> Result<Option<RetainedMessage>, StoreError> {
     let Some(RetainedTopic { app, topic }) = read(tables, &keys::retained_id(id))? else {
         return replaced::by_id(tables, id);

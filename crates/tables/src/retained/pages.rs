@@ -36,10 +36,10 @@ pub struct RetainedPage {
 }
 
 impl Tables {
-    /// Returns the retained messages that match a plain filter, in topic order after `after`. Omits those that have
-    /// expired by `now_ms` or were stored after `upto`, the `index` of [`crate::Applied::Session`]. A page has at most
-    /// [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`] bytes (or one message) and 256 messages, and examines at most
-    /// 4,096 topics.
+    /// Returns a page of the retained messages that match a non-shared filter, in topic order after `after`. Omits
+    /// those that have expired by `now_ms` or were stored after `upto`, the `index` of [`crate::Applied::Session`]. A
+    /// page has at most [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`] bytes (or one message) and 256 messages, and
+    /// examines at most 4,096 topics.
     pub fn retained(
         &self,
         app: AppId,

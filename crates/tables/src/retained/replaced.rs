@@ -14,7 +14,8 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The delivery of a retained message to a session.
+/// A session's unfinished delivery of a retained message. While it is stored, it *pins* the message: a copy is kept if
+/// the message is replaced or removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pin {
     pub(crate) id: PushId,
@@ -27,7 +28,8 @@ impl Pin {
         keys::retained_pin(self.id, self.no, self.packet_id)
     }
 
-    /// Pins the message, if it is a retained one that is still stored.
+    /// Stores this delivery, so that its message is kept if it is replaced. Does nothing below level 9, or unless the
+    /// message is a retained one that is still stored.
     pub(crate) fn add(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         if !self.id.is_retained() || txn.level() < Level::V0_4 || txn.get(&self.key())?.is_some() {
             return Ok(());
@@ -53,8 +55,9 @@ impl Pin {
         delete(txn, self.id)
     }
 
-    /// Notes that a connection resumes a QoS 1 delivery, and removes the pin if an earlier one has done so. That connection
-    /// did not report its end, so its terminal may have acknowledged both the message and a newer value.
+    /// Records that a connection resumes this QoS 1 delivery. If an earlier connection has resumed it already, the
+    /// delivery stops keeping its message: that connection did not report its end, so its terminal may have
+    /// acknowledged both the message and a newer one on the topic.
     pub(crate) fn resume(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         match txn.read::<u32>(&self.key())? {
             Some(0) => txn.put(self.key(), &1u32),
@@ -75,7 +78,8 @@ fn is_current(tables: &impl Read, id: PushId) -> Result<bool, StoreError> {
     Ok(tables.get(&keys::retained_id(id))?.is_some())
 }
 
-/// Copies the message of a topic that is about to be replaced or removed, if it is pinned.
+/// Copies a topic's retained message before it is replaced or removed, if an unfinished delivery refers to it and the
+/// app's copies stay within `retained_bytes_max`.
 pub(super) fn keep(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) -> Result<(), StoreError> {
     if txn.level() < Level::V0_4 || txn.get(&keys::retained_pins(row.id))?.is_none() {
         return Ok(());

@@ -1,7 +1,7 @@
 //! Opens or resumes a session when a terminal connects, and detaches or ends it when the connection closes.
 //!
-//! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent. From level 9, it does
-//! not replace a connection with a will before that connection's end is logged.
+//! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent. From level 9, a
+//! CONNECT does not replace a connection that has a will until that connection's end is logged.
 
 use cluster_proto::{
     Level, TerminalNo,
@@ -64,16 +64,16 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
     }
 }
 
-/// Returns whether a CONNECT resumes the session of an earlier connection. The leader removes an expired session only at
-/// its next tick or later.
+/// Returns whether a CONNECT resumes the session of an earlier connection. It checks the expiry itself, because the
+/// leader removes an expired session only at its next tick or later.
 fn resumes(txn: &Txn<'_>, open: &OpenSession, row: &SessionRow) -> bool {
     let has_expired =
         txn.level() >= Level::V0_4 && row.ends_at_ms().is_some_and(|at_ms| at_ms <= txn.now_ms());
     !open.clean_start && row.expiry_s > 0 && !has_expired
 }
 
-/// Returns whether a session cannot be resumed in this entry. While the terminal is cut off, the session would repeat
-/// pushes of the previous user.
+/// Returns whether resuming a session must wait for a later entry: the session is large and the budget is spent, or the
+/// terminal's pushes are still being settled in steps, so that the session would repeat pushes of the previous user.
 fn must_wait(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<bool, StoreError> {
     let is_large = row.subscriptions as usize > ROWS_IN_WEIGHT;
     Ok((is_large && txn.budget.is_spent()) || deferred::is_cut_off(txn, &txn.agreed, no)?)

@@ -1,9 +1,9 @@
-//! Ends sessions: removes their subscriptions and exchanges, cuts off their topic pushes, publishes their wills, and frees
-//! their temporary numbers.
+//! Ends sessions: removes their subscriptions and exchanges, settles their pending topic pushes, publishes their wills,
+//! and frees their temporary numbers.
 //!
 //! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no connection and
-//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that. A remnant
-//! notes whether its last connection is still open, because the remaining subscriptions deliver to it.
+//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that. A
+//! remnant notes whether its last connection is still open, because the remaining subscriptions deliver to it.
 
 use std::collections::BTreeMap;
 
@@ -33,15 +33,15 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// Sessions that expire before the cost of their wills is checked: below level 9, and from then on.
+/// How many sessions expire between two checks of what their wills have cost: below level 9, and from level 9 on.
 const EXPIRED_TOGETHER: [usize; 2] = [256, 32];
-/// The cost of ending a session that has few subscriptions and exchanges.
+/// The cost in rows of ending a session that has at most `FEW_PARTS` subscriptions and exchanges.
 pub(super) const ROWS_PER_SESSION: usize = 16;
-/// So many subscriptions and exchanges are few. They are removed even if the budget is spent.
+/// The number of a session's subscriptions and exchanges that are removed even if the budget is spent.
 const FEW_PARTS: usize = 4;
-/// The cost of removing each further one.
+/// The cost in rows of removing each subscription or exchange beyond `FEW_PARTS`.
 const ROWS_PER_PART: usize = 4;
-/// The most that [`end_at_once`] may be asked to remove for a terminal.
+/// The maximum number of subscriptions and exchanges of a session that is passed to [`end_at_once`].
 const PARTS_AT_ONCE_MAX: usize = 1_024;
 
 pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
@@ -67,7 +67,7 @@ pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Ap
     Ok(Applied::Done)
 }
 
-/// Ends sessions and publishes their wills, for which the end of the session is the end of any delay.
+/// Ends sessions and publishes their wills, even those whose Will Delay Interval has not passed.
 pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     let wills = end_without_wills(txn, nos, Ended::default())?;
     wills::publish(txn, wills).map(drop)
@@ -83,7 +83,8 @@ pub(super) fn needs_steps(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreEr
     Ok(txn.level() >= Level::V0_4 && Parts::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
 }
 
-/// Ends a session without leaving a remnant, for a command that cannot be repeated. Its backlog may still be deferred.
+/// Ends a session and removes all its rows in this entry, whatever the budget, for a command that cannot be repeated.
+/// Settling its backlog may still be deferred.
 pub(crate) fn end_at_once(txn: &mut Txn<'_>, no: TerminalNo, publishes_will: bool) -> Result<(), StoreError> {
     let mut ended = Ended::forced();
     let budget = std::mem::replace(&mut txn.budget, Budget::UNLIMITED);
@@ -93,8 +94,8 @@ pub(crate) fn end_at_once(txn: &mut Txn<'_>, no: TerminalNo, publishes_will: boo
     wills::publish(txn, ended.wills.into_iter().filter(|_| publishes_will)).map(drop)
 }
 
-/// Ends the sessions of terminals that are being deleted, in order, until one leaves a remnant. Returns how many of the
-/// terminals precede that one. The caller cuts off their pushes.
+/// Ends the sessions of terminals that are being deleted, in order, until one is too large to be removed in this entry.
+/// Returns how many of the terminals precede that one. The caller settles their pushes.
 pub(crate) fn end_of_deleted(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     let mut ended = Ended::forced();
     let mut len = 0;
@@ -104,7 +105,7 @@ pub(crate) fn end_of_deleted(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<us
     retire(txn, &ended.to_retire, &ended.open).map(|()| len)
 }
 
-/// Continues the removal of a remnant, and returns whether it is gone.
+/// Continues removing the rows of a session that has ended (a remnant), and returns whether all are gone.
 pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -> Result<bool, StoreError> {
     txn.budget.charge(1);
     if !txn.read::<SessionRow>(&keys::session(no))?.is_some_and(|row| row.session == id && is_remnant(&row)) {
@@ -115,7 +116,7 @@ pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -
     Ok(txn.get(&keys::session(no))?.is_none())
 }
 
-/// What follows from sessions that have ended.
+/// Collects the work that remains after sessions have ended: numbers to retire and wills to publish.
 #[derive(Default)]
 struct Ended {
     /// The sessions that are gone, and the shares whose last members they were.
@@ -123,7 +124,8 @@ struct Ended {
     wills: Vec<DueWill>,
     /// Whether the sessions end before their connections have.
     is_forced: bool,
-    /// The terminals with such a connection, and the shares whose last members they were.
+    /// The terminals whose connection is still open when their session ends, and the shares whose last members they
+    /// were.
     open: TerminalSet,
 }
 
@@ -145,7 +147,8 @@ fn end_without_wills(
     Ok(ended.wills)
 }
 
-/// Ends a terminal's session, if it has one. Returns `false` if a remnant is left.
+/// Ends a terminal's session, if it has one. Returns `false` if the budget did not cover all its rows, so that a
+/// remnant is left to be removed later.
 fn end_one(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -181,7 +184,8 @@ fn end_one(
     if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // These shares may lose their other members before the log has what was written to this one.
+        // Record now that these shares may have been written any push so far. They may lose their other members before
+        // the log has what was written to this one.
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;
@@ -216,7 +220,8 @@ struct Parts {
 }
 
 impl Parts {
-    /// Without the `cursor`, each step would pass over the tombstones of all earlier ones.
+    /// Reads up to `limit` keys of a session's subscriptions and exchanges, from `cursor` on. Without the cursor, each
+    /// step would pass over the tombstones of all earlier steps.
     fn read(txn: &Txn<'_>, no: TerminalNo, cursor: Option<&[u8]>, limit: usize) -> Result<Self, StoreError> {
         let cursor = Key::from(cursor.unwrap_or_default());
         let (subscriptions, more) = deferred::page(txn, &keys::subscriptions(no), &cursor, limit)?;
@@ -226,8 +231,8 @@ impl Parts {
     }
 }
 
-/// Cuts off the topic pushes of sessions or shares that have no subscription left, and frees their numbers. `open`: see
-/// [`Ended::open`].
+/// Settles the pending topic pushes of sessions or shares that have no subscription left, in steps if need be, and
+/// frees their temporary numbers. For `open`, see [`Ended::open`].
 pub(super) fn retire(
     txn: &mut Txn<'_>,
     ended: &[(AppId, TerminalNo)],

@@ -12,9 +12,9 @@
 //! continues with PUBREL.
 //!
 //! # Ordering
-//! The steps of a connection travel in their own lane, so those of an edge of 0.2.0 may be applied after its end. They are
-//! ignored once another connection has taken over the session. So a row in [`OutboundStage::Sent`] of a detached
-//! session is newer than any step that can still arrive.
+//! The steps of a connection travel in their own lane, so steps from an edge of version 0.2.0 may be applied after the
+//! connection's end. They are ignored once another connection has taken over the session. So a row in
+//! [`OutboundStage::Sent`] of a detached session is newer than any step that can still arrive.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,8 @@ impl Tables {
     }
 }
 
-/// Applies the steps of those connections that still hold their sessions, or held them last.
+/// Applies the steps of outbound QoS 2 exchanges that an edge reports. A step changes a session only if its connection
+/// still holds that session, or held it last.
 pub(crate) fn steps(txn: &mut Txn<'_>, origin: &Origin, steps: &[ExchangeStep]) -> Result<(), StoreError> {
     let mut done = 0;
     for of_one in steps.chunk_by(|one, other| (one.no, one.bind_no) == (other.no, other.bind_no)) {
@@ -80,7 +81,8 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
             if let Some(row) = before.as_ref().filter(|_| is_sent && txn.agreed.has_quiet_hours) {
                 renumber_held(txn, step.no, row)?;
             }
-            // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot detect that.
+            // A logout that removed the push from the terminal may have been applied before this step. Check that now,
+            // because `is_recalled` cannot detect it once the push expires.
             let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { begun };
             if let Some(row) = &before {
@@ -95,7 +97,7 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
         (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row)?,
         (Step::MarkIncomplete, Some(row)) => {
             if let OutboundStage::BegunCopy { identifier, place } = row.stage {
-                // The row keeps its order.
+                // Written directly, so that the row keeps its `order`.
                 let stage = OutboundStage::BegunCopy { identifier, place: place.incomplete() };
                 txn.put(keys::outbound(step.no, step.packet_id), &OutboundRow { stage, ..row });
             }
@@ -105,8 +107,9 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
     Ok(())
 }
 
-/// From level 9, settles a share's push whose `Begin` follows the end of its session, as [`remove`] does in the other order.
-/// The edge writes the push if it learns of this commit before that end, unless the batch itself ends the exchange.
+/// From level 9, settles a share's push whose `Begin` is applied after the member's session has ended, as [`remove`]
+/// does if the `Begin` comes first. The edge writes the push if it learns of this commit before it learns of the
+/// session's end. Does nothing if `later`, the rest of the batch, has another step of the same exchange.
 fn settle_late_begin(
     txn: &mut Txn<'_>,
     step: &ExchangeStep,
@@ -125,7 +128,8 @@ fn settle_late_begin(
     Ok(())
 }
 
-/// Returns whether a logout or a report to the inbox has taken the push from this terminal.
+/// Returns whether a logout has removed the push from this terminal, or the terminal has reported it to the inbox as
+/// received.
 fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
     if push.is_retained() {
         return Ok(false);
@@ -154,7 +158,8 @@ pub(super) fn hand_on(
         }
         Ok(true)
     })?;
-    // No delivery has packet id 0. These pins keep replaced messages while their rows are rewritten.
+    // No delivery has packet id 0. These temporary references keep replaced retained messages stored while the rows
+    // that refer to them are deleted and written again.
     let bridging: Vec<_> = sent.iter().map(|(_, row)| Pin { id: row.push, no, packet_id: 0 }).collect();
     for pin in &bridging {
         pin.add(txn)?;
@@ -177,8 +182,8 @@ pub(super) fn hand_on(
     Ok(())
 }
 
-/// Notes that a new connection resumes the QoS 1 deliveries of retained messages in `resumed`, and removes those that are
-/// not repeated any more.
+/// Records that a new connection resumes the QoS 1 deliveries of retained messages in `resumed`, and removes from
+/// `resumed` those that must not be resent any more.
 pub(super) fn resume_retained(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -198,8 +203,8 @@ pub(super) fn resume_retained(
     Ok(())
 }
 
-/// Restores those of an earlier connection's QoS 1 deliveries that quiet hours may have kept from the last one. Without
-/// its row, such a push would count as never sent when it is withdrawn.
+/// Puts back those of an earlier connection's QoS 1 deliveries that the last connection may not have resent because of
+/// quiet hours. Without its row, such a push would count as never sent when it is withdrawn.
 fn keep_held(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -221,13 +226,14 @@ fn keep_held(
     Ok(())
 }
 
-/// Copies the row of a held push to a free packet id, because a QoS 2 delivery is taking its own. It keeps its order.
+/// If quiet hours may be delaying the resend of a QoS 1 delivery, copies its row to a free packet id, because a QoS 2
+/// delivery is taking the row's current one. The copy keeps its `order`.
 fn renumber_held(txn: &mut Txn<'_>, no: TerminalNo, row: &OutboundRow) -> Result<(), StoreError> {
     if !may_be_held(txn, row.push, row.target)? {
         return Ok(());
     }
     let used: BTreeSet<u16> = rows(txn, no)?.into_iter().map(|(packet_id, _)| packet_id).collect();
-    // The connection's next deliveries would take a low id again.
+    // Use the highest free id, because the connection's next deliveries would take a low one again.
     if let Some(packet_id) = (1..=u16::MAX).rfind(|id| !used.contains(id)) {
         txn.put(keys::outbound(no, packet_id), row);
         index(txn, no, packet_id, row.push, row.target)?;
@@ -243,8 +249,9 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
     Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
-/// Moves the exchanges of pushes that were taken from the terminal on to PUBREL, as if PUBREC had arrived. From level
-/// 9, this includes pushes that settled earlier, which a logout does not list.
+/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, if their pushes are in `taken`:
+/// those that a logout has removed or that reached the terminal another way. From level 9, this includes pushes that
+/// settled earlier, which a logout does not list.
 pub(crate) fn end_taken(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -266,8 +273,9 @@ pub(crate) fn end_taken(
     Ok(())
 }
 
-/// Records the end of the exchanges that a session resumes with PUBREL because their push was recalled. What [`is_recalled`]
-/// returns may change, and a PUBLISH after PUBREL would be a new message.
+/// Stores the stage `Received` for the exchanges that a session resumes with PUBREL because their push was recalled.
+/// Otherwise a later connection could resend the PUBLISH, since what [`is_recalled`] returns may change, and a PUBLISH
+/// after PUBREL would be a new message.
 pub(super) fn end_recalled(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -337,7 +345,7 @@ fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) 
     Pin { id: row.push, no, packet_id }.remove(txn)
 }
 
-/// Returns the outbound rows of a session by packet id, in the order in which they were written.
+/// Returns the outbound rows of a session with their packet ids, in the order in which they were written.
 fn rows(tables: &impl Read, no: TerminalNo) -> Result<Vec<(u16, OutboundRow)>, StoreError> {
     let mut rows = Vec::new();
     tables.scan_prefix(&keys::outbounds(no), &mut |key, bytes| {
@@ -411,7 +419,8 @@ fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Resul
 }
 
 /// Returns whether the target settled without being sent the push. A closed connection's `Begin` may be committed after
-/// that. A share that has lost its last member does not count: the exchange is completed ([MQTT-4.8.2-4]).
+/// such a settlement. Returns `false` for a share that has lost its last member, because its exchange must be completed
+/// ([MQTT-4.8.2-4]).
 fn is_settled_unsent(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
     Ok(match push.state_of(tables, target)? {
         Some(State::Dropped(DropReason::SessionGone) | State::Pending | State::Sent | State::Delivered)
@@ -474,8 +483,8 @@ pub(crate) fn pubrels(
     Ok(Applied::Done)
 }
 
-/// Deletes exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for its
-/// shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
+/// Deletes exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for
+/// its shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
 pub(super) fn remove(
     txn: &mut Txn<'_>,
     no: TerminalNo,

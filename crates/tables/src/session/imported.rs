@@ -25,7 +25,7 @@ pub(crate) fn holder(
     Ok(txn.get(&keys::session(no))?.map(|_| no))
 }
 
-/// The edge of a session that no connection has held. No node has this id.
+/// The `edge` of a session that has never had a connection. No node has this id.
 pub(super) const NOWHERE: NodeId = NodeId(0);
 
 impl session::SessionRecord {
@@ -48,7 +48,7 @@ pub(crate) fn put(
         Ok(ExistingSession { row: None, .. }) => session::create(txn, &nobody, imported.expiry_s)?,
         _ => return Ok(()),
     };
-    // The session may be the remnant of an earlier import, whose removal ends here.
+    // The session may be the partly removed remnant of an earlier import. It is reused, so its removal stops.
     if txn.get(&keys::remnant_cursor(no))?.is_some() {
         txn.delete(keys::remnant_cursor(no));
     }
@@ -75,7 +75,7 @@ pub(crate) fn resubscribe(
     Ok(Applied::Done)
 }
 
-/// Removes the mark of [`resubscribe`], and returns whether the session had it.
+/// Removes the flag with which [`resubscribe`] requests Session Present 0, and returns whether the session had it.
 pub(super) fn take_resubscribe(
     txn: &mut Txn<'_>,
     no: TerminalNo,

@@ -1,8 +1,8 @@
 //! Handles the sessions of an edge that is dead: persistent sessions are detached, and the others end.
 //!
 //! The edge's row refuses the commands of a dead incarnation at once, and a new connection takes a session over whether
-//! or not it was detached. So the sessions can follow in steps. They are first divided among their apps, which is cheap, so
-//! that the wills of one app do not delay those of another.
+//! or not it was detached. So the sessions can be handled later, in steps. They are first divided among their apps,
+//! which is cheap, so that the wills of one app do not delay those of another.
 
 use std::collections::BTreeMap;
 
@@ -30,14 +30,16 @@ use crate::{
 /// their edge dead. The others become due at once.
 const ENDED_AT_ONCE_MAX: usize = 1_000;
 
-/// The budget is checked after so many sessions, because their wills may have large audiences.
+/// The maximum number of sessions between two checks of the budget. It is small because their wills may have large
+/// audiences.
 const PAGE_LEN: usize = 32;
-/// The cost of detaching a session.
+/// The cost in rows of detaching a session.
 const ROWS_PER_DETACHED: usize = 6;
-/// The cost of finding the app of a session.
+/// The cost in rows of finding the app of a session.
 const ROWS_PER_DIVIDED: usize = 2;
 
-/// Handles the end of an edge's incarnations up to `upto`.
+/// Detaches or ends the sessions of an edge's dead incarnations up to `upto`. From level 9, defers what exceeds the
+/// entry's budget.
 pub(crate) fn begin(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), StoreError> {
     if txn.level() < Level::V0_4 {
         return at_once(txn, edge, upto);
@@ -55,7 +57,7 @@ pub(crate) fn begin(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Resul
     Ok(())
 }
 
-/// Continues [`Work::EndEdge`] at `cursor`.
+/// Continues [`Work::EndEdge`] at `cursor`: divides a page of the dead edge's sessions by app, and queues them.
 pub(crate) fn divide(txn: &mut Txn<'_>, dead: DeadEdge, cursor: &Key) -> Result<Rest, StoreError> {
     let limit = txn.budget.items(ROWS_PER_DIVIDED);
     let (page, rest) = deferred::page(txn, &keys::edge_sessions(dead.edge), cursor, limit)?;
@@ -79,7 +81,8 @@ fn by_app(txn: &mut Txn<'_>, page: &[Key]) -> Result<BTreeMap<AppId, TerminalSet
     Ok(by_app)
 }
 
-/// Continues [`Work::EndLostSessions`] at `cursor`.
+/// Continues [`Work::EndLostSessions`] at `cursor`: detaches or ends these terminals' sessions, as far as the budget
+/// allows.
 pub(crate) fn end_sessions(
     txn: &mut Txn<'_>,
     DeadEdge { edge, upto, at_ms }: DeadEdge,

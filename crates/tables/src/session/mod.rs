@@ -37,14 +37,15 @@ use super::{
 };
 use crate::{Refusal, deferred, timers};
 
-/// The [`SessionRow::bind_no`] of a [remnant](ending). Edges number their connections from 1.
+/// The [`SessionRow::bind_no`] of a [remnant](ending), a session that has ended and is being removed in steps. Edges
+/// number their connections from 1.
 const NO_CONNECTION: u64 = 0;
 
 fn is_remnant(row: &SessionRow) -> bool {
     row.bind_no == NO_CONNECTION && row.expiry_s == 0
 }
 
-/// Returns whether a number has no session, or only a remnant.
+/// Returns whether a terminal has no session, or only one that has ended and is being removed in steps.
 fn has_ended(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
     Ok(txn.read::<SessionRow>(&keys::session(no))?.is_none_or(|row| is_remnant(&row)))
 }
@@ -104,8 +105,8 @@ impl Tables {
         })
     }
 
-    /// Returns those of these terminals, which must be ascending, whose session was last connected at another edge or in
-    /// another incarnation. Nearby rows are read in one pass.
+    /// Returns those of `nos`, which must be ascending, whose session was last connected at another edge or in another
+    /// incarnation. Nearby rows are read in one pass.
     pub fn connected_elsewhere(
         &self,
         nos: &[TerminalNo],
@@ -115,8 +116,9 @@ impl Tables {
         let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return TerminalSet::new() };
         self.ask(|view| {
             let mut rows = view.db.steps(&keys::session(*first), keys::after(keys::session(*last)))?;
-            // An edge's part of this index is dense, unlike its sessions. While the end of an earlier incarnation is
-            // deferred, it also has the sessions of that one.
+            // The index of sessions by edge is checked first, because an edge's entries are adjacent there, unlike its
+            // session rows. While ending a dead incarnation's sessions is deferred, the index still lists them, and
+            // cannot be used.
             let is_index_current = view.agreed.deferred.items == 0
                 || !deferred::any_queue(view, |id| {
                     matches!(id, QueueId::Cluster | QueueId::LostSessions(_))

@@ -17,13 +17,14 @@ use crate::{
 };
 
 impl Tables {
-    /// The retained messages that the session of a terminal is still to get.
+    /// Returns, by filter, the retained messages that a terminal's session has not been sent yet.
     pub fn retained_left(&self, no: TerminalNo) -> Vec<RetainedRest> {
         self.ask(|view| Ok(read(view, &keys::retained_left(no))?.unwrap_or_default()))
     }
 }
 
-/// Void unless the connection still holds the session.
+/// Stores which retained messages a session has not been sent yet. Does nothing unless the session is persistent and
+/// the reporting connection holds it, or held it last.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,

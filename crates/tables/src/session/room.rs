@@ -1,5 +1,5 @@
-//! Estimates how many sessions or terminals one entry can remove with their backlogs, below level 9. From that level on,
-//! backlogs are settled in steps.
+//! Estimates how many sessions or terminals one entry can remove with their backlogs, below level 9. From that level
+//! on, backlogs are settled in steps.
 
 use std::collections::BTreeSet;
 

@@ -36,7 +36,8 @@ pub(crate) fn add(
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => (no, row),
         ExistingSession { no, row, .. } => {
             if let Some(no) = no.filter(|_| row.is_some()) {
-                // One of the two connections is gone, and the commit of its end will remove its session in steps.
+                // The session belongs to another connection. Either that connection or this one is gone, and the commit
+                // of its end will remove its session in steps.
                 if ending::needs_steps(txn, no)? {
                     return Ok(Applied::Refused(Refusal::Stale));
                 }
@@ -81,7 +82,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
     Ok(answers::changed(txn, no, &row))
 }
 
-/// Returns whether another connection holds the session. A persistent session belongs to the one that opened it last.
+/// Returns whether the terminal has a persistent session that another connection opened last.
 fn is_foreign(found: &ExistingSession) -> bool {
     !found.is_own && found.row.as_ref().is_some_and(|row| row.expiry_s > 0)
 }

@@ -1,7 +1,8 @@
-//! Ends the session that a client has under a temporary number when the client is registered. A session cannot change its
-//! number, because the stored pushes name it.
+//! Ends the session that a client has under a temporary number when the client is registered. A session cannot change
+//! its number, because the stored pushes name it.
 //!
-//! From level 9, the leader closes the session's connection, and the will stays until the end of that is logged.
+//! From level 9, the leader closes the session's connection, and the will is kept until the end of that connection is
+//! logged.
 
 use cluster_proto::{
     AppId, Level, TerminalId, TerminalNo, Will,
@@ -17,7 +18,7 @@ use crate::{
     terminal::numbers,
 };
 
-/// What is left of such a session.
+/// What remains of a session under a temporary number after registration has ended it: the number and the will.
 #[derive(Default)]
 pub(crate) struct Ended {
     /// The temporary number, if it had a session.
@@ -25,7 +26,8 @@ pub(crate) struct Ended {
     will: Option<(Holder, Will, Option<OwnRules>)>,
 }
 
-/// Must be called before the id gets its permanent number.
+/// Ends the session that a client has under its temporary number, if any. Must be called before the id gets its
+/// permanent number.
 pub(crate) fn end(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<Ended, StoreError> {
     let Some(no) = numbers::find(txn, app, id)? else { return Ok(Ended::default()) };
     let Some(row) = txn.read::<SessionRow>(&keys::session(no))? else { return Ok(Ended::default()) };
@@ -53,7 +55,8 @@ impl Ended {
         if let Some(rules) = rules {
             will_rules::set(txn, no, &rules);
         }
-        // The sessions of a dead edge are ended in steps, which have the old number.
+        // If the edge is dead, end the new session now. The deferred work that ends the edge's sessions knows only the
+        // old number.
         if crate::cluster::edges::is_over(txn, holder.edge, holder.incarnation)? {
             ending::end(txn, &[no])?;
         }

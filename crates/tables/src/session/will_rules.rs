@@ -16,7 +16,7 @@ use crate::storage::{error::StoreError, keys, txn::Txn};
 /// A will that is to be published.
 pub(super) struct DueWill {
     pub(super) will: Will,
-    /// Absent if the terminal is gone.
+    /// The id of the terminal that left the will, or `None` if the terminal is gone.
     pub(super) terminal: Option<TerminalId>,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Opt
     Ok(None)
 }
 
-/// Whether the step or the password user of a login is gone, or the user has changed.
+/// Returns whether the login step or the password user that admitted a connection is gone, or the user has changed.
 fn is_locked_out(txn: &Txn<'_>, logins: &Logins, app: AppId, own: &OwnRules) -> Result<bool, StoreError> {
     if own.step.is_some_and(|id| logins.steps.iter().all(|step| step.id != id)) {
         return Ok(true);
@@ -65,7 +65,8 @@ fn is_locked_out(txn: &Txn<'_>, logins: &Logins, app: AppId, own: &OwnRules) -> 
     Ok(txn.read::<UserRow>(&keys::user(app, name))?.is_none_or(|row| row.serial != *serial))
 }
 
-/// The row can have megabytes, and a lost edge a million wills.
+/// Returns the login configuration, from a cache while it is unchanged. Its row can have megabytes, and a lost edge can
+/// leave a million wills to check.
 fn logins(txn: &mut Txn<'_>) -> Result<Arc<Logins>, StoreError> {
     let changes = txn.read::<LoginCounts>(&keys::login_counts())?.unwrap_or_default().changes;
     if let Some((_, logins)) = txn.memory.logins.as_ref().filter(|(known, _)| *known == changes) {

@@ -11,7 +11,8 @@
 //!   └─► discarded: DISCONNECT, or another connection resumes the session before the delay is over
 //! ```
 //!
-//! From level 9, a will leaves `Held` only with the end of its connection or of its edge, or with its terminal's rights.
+//! From level 9, a will leaves `Held` only when its connection or its edge ends, or its terminal loses the right to
+//! publish it.
 
 use cluster_proto::{
     AppId, Level, TerminalId, TerminalNo, Will,
@@ -37,7 +38,7 @@ use crate::{
     timers,
 };
 
-/// The cost of a will apart from its audience. Apply depends on this.
+/// The cost in rows of publishing a will, apart from its audience. Apply depends on this.
 const ROWS_PER_WILL: usize = 8;
 
 /// Stores the will of a new connection, and discards any earlier will. The caller writes the session's row.
@@ -51,7 +52,7 @@ pub(super) fn set(
     if let Some(will) = will {
         let mut will = will.clone();
         if txn.level() >= Level::V0_2 && session.expiry_s > 0 {
-            // Needed for No Local, because the edge does not know a temporary number.
+            // No Local needs the publisher's number, and the edge does not know it if it is temporary.
             will.message.publisher = Some(no);
         }
         txn.put(keys::will(no), &will);
@@ -73,7 +74,8 @@ pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRo
     Ok(())
 }
 
-/// Updates a will's right to be published. Has no effect unless the connection still holds the session, with a will.
+/// Updates the ACL rules that a stored will is checked against, or discards the will if it is no longer allowed. Has no
+/// effect unless the connection still holds the session, with a will.
 pub(crate) fn renew(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
@@ -92,7 +94,7 @@ pub(crate) fn renew(
     Ok(Applied::Done)
 }
 
-/// Takes the will out, and returns it if it may be published. The caller writes the session's row.
+/// Removes a session's will, and returns it if it may be published. The caller writes the session's row.
 pub(super) fn take(
     txn: &mut Txn<'_>,
     no: TerminalNo,

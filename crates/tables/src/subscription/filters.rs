@@ -17,7 +17,7 @@ pub(crate) struct Marks {
     pub(crate) no_local: bool,
 }
 
-/// Adds a subscriber (a session or a share) to the index of a plain filter, or updates its marks.
+/// Adds a subscriber (a session or a share) to the index of a non-shared filter, or updates its flags.
 pub(super) fn index(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -40,7 +40,7 @@ pub(super) fn index(
     Ok(())
 }
 
-/// Removes a subscriber from the index of a plain filter.
+/// Removes a subscriber from the index of a non-shared filter.
 pub(super) fn unindex(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, filter: &str) -> Result<(), StoreError> {
     let chunk = chunk_mut(txn, app, filter, no)?;
     for set in [&mut chunk.any, &mut chunk.qos0, &mut chunk.no_local] {

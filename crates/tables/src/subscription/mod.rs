@@ -1,7 +1,7 @@
 //! Stores subscriptions, keyed by the terminal number of their session.
 //!
-//! A plain subscription is entered in the index of [`filters`]. A shared subscription makes its session a member of one
-//! of the [`shares`], and the share is entered in the index instead.
+//! A non-shared subscription is entered in the index of [`filters`]. A shared subscription makes its session a member
+//! of one of the [`shares`], and the share is entered in the index instead.
 
 pub(super) mod filters;
 pub(super) mod pages;
@@ -62,7 +62,7 @@ pub(super) fn insert(
 pub(crate) struct Removed {
     /// Whether the session had the subscription.
     pub(crate) was_there: bool,
-    /// The share that lost its last member. The caller must retire it.
+    /// The share that lost its last member. The caller must settle its pushes and free its number.
     pub(crate) emptied: Option<TerminalNo>,
     /// The share that lost a member, and still has others.
     pub(crate) remaining: Option<TerminalNo>,

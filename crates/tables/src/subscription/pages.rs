@@ -39,7 +39,7 @@ pub struct Subscriber {
 /// The position in the filter index at which a page begins. The default is the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriberCursor {
-    /// A plain filter.
+    /// The filter, without any `$share/NAME/`.
     pub filter: String,
     /// The number of a session or a share.
     pub no: u32,
@@ -50,14 +50,15 @@ pub struct SubscriberCursor {
 /// A page of subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriberPage {
-    /// Sorted by the plain filter's length, its bytes, and the subscriber's number.
+    /// The subscriptions, sorted by the length and then the bytes of the filter without `$share/NAME/`, and then by the
+    /// number of the session or share.
     pub subscribers: Vec<Subscriber>,
     /// Where the next page begins. Even an empty page may have one.
     pub next: Option<SubscriberCursor>,
 }
 
 impl Tables {
-    /// Returns up to `limit` subscriptions that overlap `wanted`, which is a topic or a valid plain filter. `None`
+    /// Returns up to `limit` subscriptions that overlap `wanted`, which is a topic or a valid non-shared filter. `None`
     /// selects all.
     pub fn subscriber_page(
         &self,
@@ -141,7 +142,8 @@ impl Pager<'_> {
         })
     }
 
-    /// Returns whether the page takes another subscriber. If not, the next page begins at this position.
+    /// Returns whether the page has room for another subscriber. If not, makes the arguments the cursor of the next
+    /// page.
     fn has_room(&mut self, filter: &str, no: u32, member: u32) -> bool {
         if self.page.subscribers.len() >= self.limit || self.len >= LEN_MAX || self.visited >= VISITED_MAX {
             self.page.next = Some(SubscriberCursor { filter: filter.to_owned(), no, member });

@@ -1,9 +1,9 @@
 //! Stores shares (MQTT section 4.8.2). A share is the group of an app's shared subscriptions with the same name and
 //! filter.
 //!
-//! A share has a temporary number, and subscribes to the plain filter under it, like a session. So audiences contain
-//! the share, its status is exact, and its pushes settle like those of a terminal. Only the leader decides which member
-//! receives a push.
+//! A share has a temporary number, under which it subscribes to the filter without `$share/NAME/`, like a session. So
+//! audiences contain the share, its status is exact, and its pushes settle like those of a terminal. Only the leader
+//! decides which member receives a push.
 //!
 //! A share's terminal row is named `$share/NAME/FILTER`, cut to the length of a terminal id. It has no row by id, so no
 //! client can be found by that name. When the last member leaves, the share is removed and its pending pushes are
@@ -141,7 +141,8 @@ fn create(txn: &mut Txn<'_>, app: AppId, name: &str, filter: &str) -> Result<Ter
     let row = ShareRow { app, name: name.to_owned(), filter: filter.to_owned() };
     txn.put(keys::share_no(app, name, filter), &share);
     txn.put(keys::share(share), &row);
-    // The share has no marks, so it is owed pushes whatever its members' QoS. That applies when a member is sent one.
+    // The share is not flagged as QoS 0, so it is owed pushes whatever QoS its members were granted. A member's QoS
+    // applies when a push is sent to it.
     filters::index(txn, app, share, filter, Marks::default(), true)?;
     txn.share_changes.push(ShareChange::Added(share, row));
     Ok(share)

@@ -78,7 +78,7 @@ pub trait Facts {
     /// Returns the subscribers of the push's topic, registered or not.
     fn subscribers(&self) -> HashSet<u32>;
     fn online(&self) -> HashSet<u32>;
-    /// Returns the terminals that were seen today or on one of the `days` before.
+    /// Returns the terminals that were seen today or in the `days` days before.
     fn seen(&self, days: u8) -> HashSet<u32>;
     /// Returns a push's terminals in `state`, or `None` if the push is not stored.
     fn in_state(&self, push: PushId, state: State) -> Option<HashSet<u32>>;

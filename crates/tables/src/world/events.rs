@@ -8,7 +8,7 @@ use cluster_proto::{
 
 use super::{id, message, store::accept};
 
-/// Returns a command about events. Successive turns cycle through the kinds.
+/// Returns a command about events. Successive values of `turn` cycle through the kinds.
 pub(super) fn change(turn: u64, at_ms: u64) -> CommandBody {
     let (app, round) = (AppId::DEFAULT, turn / 8);
     let (terminal, epoch) = (id(1 + (round % 3) as u32), Epoch { term: 1, counter: round % 5 });

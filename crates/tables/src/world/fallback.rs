@@ -1,4 +1,4 @@
-//! Generates the commands for fallbacks, whose kinds take turns.
+//! Generates the commands for fallbacks, cycling through their kinds.
 
 use cluster_proto::{
     AppId, Audience, PushKind,

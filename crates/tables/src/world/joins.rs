@@ -7,7 +7,7 @@ use cluster_proto::{
     link::NodeAddresses,
 };
 
-/// A token for two control nodes.
+/// Returns a join token that admits two control nodes.
 pub fn token(number: u8) -> JoinTokenRow {
     let hash = [number; 32];
     JoinTokenRow {
@@ -21,7 +21,7 @@ pub fn token(number: u8) -> JoinTokenRow {
     }
 }
 
-/// A control node's request to a cluster of the nodes 1 and 4.
+/// Returns a control node's request to join a cluster whose members are the nodes 1 and 4.
 pub fn redemption(token: u8, key: u8) -> Redemption {
     let control = Some(NodeAddresses { link: format!("host-{key}:7401"), ..NodeAddresses::default() });
     Redemption { token: [token; 32], key: [key; 32], control, members: vec![NodeId(1), NodeId(4)] }

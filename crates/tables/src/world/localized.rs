@@ -10,10 +10,10 @@ use cluster_proto::{
 
 use super::{message, store::accept};
 
-/// From east to west.
+/// The time zones of the generated profiles, from east to west.
 pub const ZONES: [&str; 3] = ["Asia/Tokyo", "UTC", "America/Lima"];
 
-/// Each payload is the name of its language.
+/// Returns translations into three languages. Each payload is the name of its language.
 pub fn texts() -> AcceptOption {
     let text =
         |language: &'static str| Translation { language: language.to_owned(), payload: language.into() };

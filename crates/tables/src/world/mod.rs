@@ -54,7 +54,7 @@ pub fn is_full_size() -> bool {
     std::env::var_os("CARILLON_TEST_SIZE").is_some_and(|size| size == "full")
 }
 
-/// Returns all rounds of a random test at full size, and otherwise the first `quick` ones.
+/// Returns all rounds of a random test if tests run at full size, and otherwise the first `quick` ones.
 pub fn rounds<T>(quick: usize, all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     all.into_iter().take(if is_full_size() { usize::MAX } else { quick })
 }
@@ -159,7 +159,6 @@ impl Generator {
             116 if self.tables.level() >= cluster_proto::Level::V0_3 => {
                 CommandBody::PurgePublishes { settled_before_ms: self.at_ms.saturating_sub(500), limit: 9 }
             }
-            // Uses no random numbers.
             109 | 116 => CommandBody::PurgeReceipts {
                 before_ms: self.at_ms.saturating_sub(6_000),
                 bytes_max: 6_000,
@@ -387,7 +386,8 @@ impl Generator {
         CommandBody::UpdateTerminals { app: AppId::DEFAULT, terminals: self.some_terminals(9), change }
     }
 
-    /// Returns a change of quotas that usually lifts them, because a quota would refuse most commands for a long time.
+    /// Returns a change of quotas that usually removes them, because a quota would refuse most commands for a long
+    /// time.
     fn quotas(&mut self) -> CommandBody {
         let given = |this: &mut Self, most: u64| match this.rng.random_ratio(2, 3) {
             true => Some(0),

@@ -43,7 +43,8 @@ impl Generator {
         holder
     }
 
-    /// Returns an inbound exchange, and sends the current command on the publish lane of the session's edge.
+    /// Returns an inbound exchange, and makes the command being generated come from the publish lane of the session's
+    /// edge.
     pub(super) fn inbound(&mut self) -> Inbound {
         let holder = self.session_holder();
         self.from(&holder, Lane::Publish);
@@ -71,7 +72,7 @@ impl Generator {
             .map(|body| self.numbered(body))
     }
 
-    /// Returns one of the commands that a session's connection sends from level 8 on.
+    /// Returns a `RetainedLeft` or a `RenewWill` from a session's connection. Needs level 8.
     pub(super) fn of_holder(&mut self) -> cluster_proto::command::CommandBody {
         if self.rng.random() { self.retained_left() } else { self.renew_will() }
     }
@@ -96,7 +97,8 @@ impl Generator {
         cluster_proto::command::CommandBody::RenewWill(Box::new(WillRenewal { no, bind_no, right }))
     }
 
-    /// Returns steps of outbound exchanges, and sends the current command on the receipts lane of the session's edge.
+    /// Returns steps of outbound exchanges, and makes the command being generated come from the receipts lane of the
+    /// session's edge.
     pub(super) fn steps(&mut self) -> Vec<ExchangeStep> {
         let holder = self.session_holder();
         self.from(&holder, Lane::Receipts);
@@ -115,7 +117,8 @@ impl Generator {
         (0..self.rng.random_range(1..4)).map(|_| step(self)).collect()
     }
 
-    /// Begins a delivery to the session itself. Uses the same random numbers at every level.
+    /// Returns the step that begins a delivery to the session itself, not to a share. Draws the same random numbers at
+    /// every level.
     fn begin_own(&mut self, target: TerminalNo) -> Step {
         let push = self.push();
         if self.tables.level() < Level::V0_4 || self.index.is_multiple_of(2) {
@@ -125,7 +128,7 @@ impl Generator {
         Step::BeginCopy { push, identifier: self.index as u32 % 5, place }
     }
 
-    /// Begins the oldest push that is pending for one of the member's shares.
+    /// Returns the step that begins the delivery of the oldest push that is pending for one of the member's shares.
     fn begin_for_share(&self, member: TerminalNo) -> Option<Step> {
         self.tables.shares_of(member).into_iter().find_map(|target| {
             let owed = self.tables.owed(target, PushId(0), PushId(u64::MAX), 0, 1);

@@ -141,7 +141,8 @@ impl Generator {
         (position, batch)
     }
 
-    /// Sometimes returns a push whose late audience was resolved ahead, and releases of due pushes. Uses no randomness.
+    /// Sometimes returns the releases of waiting pushes, and a new push whose late audience is already resolved, as by
+    /// the leader. Uses no randomness.
     fn resolved(&self, at_ms: u64) -> Vec<CommandBody> {
         let mut push =
             accept(message(PushKind::Identity, "a", None), Audience::Users(Box::new(Audience::All)));
@@ -301,7 +302,7 @@ impl Generator {
         CommandBody::Raise { level: Level::NEWEST, settings }
     }
 
-    /// Holds or resumes a push, preferably one whose release is unfinished.
+    /// Returns a command that holds or resumes a push, preferably one whose release is unfinished.
     fn hold_or_resume(&mut self) -> CommandBody {
         let pushes: Vec<_> = (0..30).map(|_| self.push()).collect();
         let phase = |push: &PushId| self.tables.push(*push)?.release.map(|release| release.phase);
@@ -320,7 +321,7 @@ impl Generator {
         CommandBody::Nothing
     }
 
-    /// Installs one of a few keys, so that the key is often installed already.
+    /// Returns a command that installs one of a few signing keys, so that the key is often installed already.
     fn install_key(&mut self) -> CommandBody {
         let n = self.rng.random_range(0..8);
         CommandBody::InstallKey(SigningKey {
@@ -343,7 +344,7 @@ impl Generator {
         CommandBody::RecordAppReceipts(AppReceipts { app: AppId::DEFAULT, no, what, pushes })
     }
 
-    /// Sets, advances or removes a webhook. Sometimes the command names an outdated generation.
+    /// Returns a command that sets, advances or removes a webhook. Sometimes it names an outdated generation.
     fn webhook(&mut self, app: AppId) -> CommandBody {
         let place = StreamCursor::deltas(app, self.rng.random_range(0..=self.index), 0);
         let known = self.tables.webhook(app, Feed::Receipts).filter(|_| self.rng.random_ratio(3, 4));

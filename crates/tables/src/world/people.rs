@@ -22,7 +22,7 @@ pub fn command(change: UserChange) -> CommandBody {
     CommandBody::User(Box::new(change))
 }
 
-/// Sets a cap for the category `news`.
+/// Returns a command that caps the pushes of the category `news` at `count` per `period_s`.
 pub fn set_cap(count: u8, period_s: u32) -> CommandBody {
     let caps = Some(vec![Cap { category: "news".to_owned(), period_s, count }]);
     command(UserChange::SetRules(APP, RulesChange { caps, ..RulesChange::default() }))
@@ -57,7 +57,7 @@ pub fn campaign(name: &str) -> AcceptOption {
     AcceptOption::Labels(PushLabels(vec![campaign_label(name)]))
 }
 
-/// The variant `a` has the push's own text, `b` has the payloads `b` and `b-es`, and `none` is held out.
+/// Returns three variants: `a` has the push's own text, `b` has the payloads `b` and `b-es`, and `none` is a holdout.
 pub fn variants() -> AcceptOption {
     let text = |language: &str, payload: &'static str| Translation {
         language: language.to_owned(),
@@ -76,7 +76,7 @@ pub fn variants() -> AcceptOption {
     ])
 }
 
-/// The kinds of commands take turns.
+/// Returns a command about users. Successive values of `turn` cycle through the kinds.
 pub(super) fn change(turn: u64, now_ms: u64) -> CommandBody {
     let user = |offset: u64| format!("person-{}", (turn / 12 + offset) % 3);
     let push = |audience, mut options: Vec<_>| {

@@ -72,7 +72,8 @@ pub fn change(turn: u64, at_ms: u64) -> CommandBody {
     }
 }
 
-/// Adds a bridge of MQTT 3.1.1, reports on it, sometimes changes its address, and removes it.
+/// Returns commands that, in successive turns, add an MQTT 3.1.1 bridge, report on it, sometimes change its address,
+/// and remove it.
 pub fn bridge_of_level_8(turn: u64) -> CommandBody {
     let (name, terminal) =
         ("older".to_owned(), TerminalId::new(format!("bridge-older-{}", turn / 4)).unwrap());
@@ -93,7 +94,8 @@ pub fn bridge_of_level_8(turn: u64) -> CommandBody {
     })
 }
 
-/// Connections and refusals of some terminals, registered or not.
+/// Returns a command that records the last connection and the last refused CONNECT of some terminals, registered or
+/// not.
 pub fn connections(turn: u64) -> CommandBody {
     use cluster_proto::{
         Epoch, Incarnation, NodeId,

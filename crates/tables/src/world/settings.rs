@@ -11,7 +11,7 @@ use cluster_proto::{
 
 use crate::Tables;
 
-/// The kinds of commands take turns.
+/// Returns commands about settings, fallback limits and users. Successive values of `turn` cycle through the kinds.
 pub(super) fn changes(tables: &Tables, turn: u64) -> Vec<CommandBody> {
     let is_even = (turn / 3).is_multiple_of(2);
     let own = match turn % 3 {

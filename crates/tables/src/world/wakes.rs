@@ -1,4 +1,4 @@
-//! Generates the commands for wakes and inboxes, whose kinds take turns, and applies single ones to a [`Store`].
+//! Generates the commands for wakes and inboxes, cycling through their kinds, and applies single ones to a [`Store`].
 
 use cluster_proto::{
     AppId, Audience, PushId, PushKind, TerminalNo, TerminalSet,
@@ -80,7 +80,8 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
     })
 }
 
-/// The commands of level 9, for native addresses, buttons and webhooks.
+/// Returns a level 9 command about native addresses, buttons or wake webhooks. Successive values of `turn` cycle
+/// through the kinds.
 pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
     let (app, round) = (AppId::DEFAULT, turn / 5);
     let push = tables.wake_jobs(app, PushId(0), 1_000).last().map_or(PushId(1), |job| job.id);
