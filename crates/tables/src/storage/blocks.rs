@@ -37,7 +37,8 @@ pub(crate) struct BlockSets {
 pub(crate) struct Reported {
     /// How many of the reporting terminals are in the audience.
     pub(crate) known: u64,
-    /// Those of them that had not reported this before. They must be added to the stored set.
+    /// The reporting terminals in the audience that had not sent this receipt before. The caller must add them to the
+    /// stored set.
     pub(crate) gained: RoaringBitmap,
 }
 
@@ -148,7 +149,7 @@ fn app_receipt(kind: u8) -> Option<AppReceipt> {
     AppReceipt::ALL.into_iter().find(|what| what.code() == kind)
 }
 
-/// Returns the blocks in which a set has values, in ascending order, without copying any.
+/// Returns the numbers of the blocks in which `set` has values, in ascending order, without copying the values.
 pub(crate) fn blocks_of(set: &RoaringBitmap) -> impl Iterator<Item = u16> {
     let in_next_block = move |no: &u32| set.range((*no | 0xffff).checked_add(1)?..).next();
     std::iter::successors(set.min(), in_next_block).map(|no| (no >> 16) as u16)
@@ -162,7 +163,7 @@ pub(crate) fn by_block(set: &RoaringBitmap) -> Vec<(u16, RoaringBitmap)> {
         let block = (first >> 16) as u16;
         let last = first | 0xffff;
         let range = u32::from(block) << 16..=last;
-        // Masking costs the same however few values the block has, so few values are copied one by one.
+        // Intersecting with a mask costs the same however few values the block has, so up to 256 are copied one by one.
         if set.range_cardinality(range.clone()) > 256 {
             let mut mask = RoaringBitmap::new();
             mask.insert_range(range);

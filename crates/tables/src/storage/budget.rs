@@ -1,18 +1,20 @@
-//! Limits how much work that depends on the stored data one log entry does.
+//! Limits the work of applying one log entry, where the amount of work depends on the stored data.
 //!
-//! The unit is a *row*: about the work of reading or writing one small row. All members must stop at the same place, so
-//! only explicit charges and changed rows count. How many rows apply really reads depends on its caches; the
-//! [meter](super::meter) counts those.
+//! The unit is a *row*: about the work of reading or writing one small row. All members must stop at the same point, so
+//! only explicit charges and changed rows count. The rows that apply really reads depend on its caches, and are counted
+//! only by the [meter](super::meter).
 
 /// The rows that one entry may spend, unless a test chooses fewer. Apply depends on this.
 pub const STEP_ROWS: u32 = 4 * 1024;
 
-/// What the current entry may still spend. Work checks the budget before each item, so the last item may exceed it.
+/// The rows of work that the current log entry may still spend. The budget is checked before each item of work, so the
+/// last item may exceed it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget(i64);
 
 impl Budget {
-    /// Below level 9, and outside the log, all work is done at once.
+    /// A budget that is never spent, so that no work is deferred. Used below level 9, for changes outside the log, and
+    /// for work that must finish at once.
     pub(crate) const UNLIMITED: Self = Self(i64::MAX / 2);
 
     pub(crate) fn of(rows: u32) -> Self {
@@ -27,12 +29,13 @@ impl Budget {
         self.0 -= rows as i64;
     }
 
-    /// Returns how many items of `rows_each` it takes to spend the budget.
+    /// Returns how many items of `rows_each` rows it takes to spend the budget.
     pub(crate) fn items(self, rows_each: usize) -> usize {
         usize::try_from(self.0).unwrap_or(0).div_ceil(rows_each)
     }
 
-    /// Adds rows, for a command that must make progress whatever preceded it in its entry.
+    /// Cancels any overspending and adds `rows`, so that a command makes progress even if earlier commands of its entry
+    /// have spent the budget.
     pub(crate) fn grant(&mut self, rows: u32) {
         self.0 = self.0.max(0) + i64::from(rows);
     }

@@ -1,4 +1,5 @@
-//! [`Bundle`], the plain pushes that are stored in one row.
+//! [`Bundle`], small pushes without a plan or collapse key that are stored together in one row. Each push has a *slot*,
+//! and each terminal in its audience is a *target*.
 //!
 //! A bundle has the key that its last push would have, so one scan finds pushes and bundles in the order of their ids.
 //! Ids within its range may be missing: they were purged, or belong to waves and to messages that are not stored.
@@ -14,9 +15,9 @@ use cluster_proto::{
 
 use super::{error::StoreError, keys, value::Stored as _};
 
-/// The most ids that a bundle spans, and the most targets that it has. Apply depends on this.
+/// The most push ids that a bundle spans, and the most terminals that its audiences add up to. Apply depends on this.
 pub(crate) const BUNDLE_LEN_MAX: usize = 64;
-/// The usual size of an encoded slot with its targets and an idempotency key.
+/// The bytes to allocate per push when encoding a bundle: the usual size with its terminals and an idempotency key.
 const SLOT_ROOM: usize = 72;
 
 /// The form in which a bundle is stored if it has attributes.
@@ -54,7 +55,7 @@ pub(crate) struct Bundle {
     attributes: BundleAttributes,
 }
 
-/// The times under which a bundle is in the queues that also hold single pushes.
+/// The times in a bundle's keys in the expiry queue and in the retention queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Queued {
     /// The earliest expiry among the pushes that are neither settled nor withdrawn.
@@ -63,7 +64,7 @@ pub(super) struct Queued {
     pub(super) settled_at_ms: Option<u64>,
 }
 
-/// A pending target, with the fields of its owed row's key in their order.
+/// A push that is pending for a terminal. The fields are in the same order as in the key of its owed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OwedKey {
     pub(crate) no: TerminalNo,
@@ -71,7 +72,7 @@ pub(crate) struct OwedKey {
     pub(crate) push: PushId,
 }
 
-/// A push that is about to join a bundle, which sets the slot's `offset` and `targets_end`.
+/// A push that is about to be added to a bundle. The bundle then sets `offset` and `targets_end` in `slot`.
 #[derive(Debug)]
 pub(crate) struct NewSlot<'a> {
     pub(crate) id: PushId,
@@ -117,7 +118,7 @@ impl<'a> NewSlot<'a> {
     }
 }
 
-/// The index of a slot, and a mask that selects some of its targets.
+/// Some terminals of one push in a bundle: the index of the push's slot, and a bit mask over that slot's targets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     slot: usize,
@@ -141,7 +142,7 @@ impl Bundle {
         }
     }
 
-    /// Returns `None` if the row is that of a single push.
+    /// Decodes and validates a bundle. Returns `None` if the row holds a single push instead.
     pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<Option<Self>, StoreError> {
         let (row, attributes) = match bytes.first() {
             Some(&BundleRow::VERSION) => (BundleRow::decode(key, bytes)?, BundleAttributes::default()),
@@ -162,7 +163,8 @@ impl Bundle {
         append_value(&(&self.row, &self.attributes), &mut bytes).map(|()| bytes).unwrap_or_default()
     }
 
-    /// Checks what the other methods rely on when they index and subtract.
+    /// Returns whether the ids, offsets and target ranges are consistent. The other methods index and subtract without
+    /// checking them.
     fn is_valid(&self) -> bool {
         let BundleRow { first, slots, targets, .. } = &self.row;
         let span = self.last.0.checked_sub(first.0).filter(|span| *span < BUNDLE_LEN_MAX as u64);
@@ -186,7 +188,7 @@ impl Bundle {
         self.row.first
     }
 
-    /// Returns the id in the bundle's keys.
+    /// Returns the id of the last push that was added, under which the bundle's rows are stored.
     pub(crate) fn last(&self) -> PushId {
         self.last
     }
@@ -244,31 +246,33 @@ impl Bundle {
         })
     }
 
-    /// Returns the category of a push, unless that has a row of its own.
+    /// Returns the category of a push, or `None` if it has none or the category is stored in a separate row.
     pub(crate) fn category(&self, id: PushId) -> Option<&str> {
         let bit = self.bit(id);
         self.attributes.categories.iter().find(|(_, pushes)| pushes & bit != 0).map(|(name, _)| name.as_str())
     }
 
-    /// Returns the terminals that a push names by alias, unless they have a row of their own.
+    /// Returns the terminals of a push whose attributes say that it names all of them by alias. For any other push, the
+    /// terminals named by alias are in a separate row.
     pub(crate) fn personal(&self, id: PushId) -> Option<TerminalSet> {
         let at = self.index_of(id).filter(|_| self.attributes.personal & self.bit(id) != 0)?;
         Some(self.row.targets[self.targets_of(at)].iter().map(|target| TerminalNo(target.no)).collect())
     }
 
-    /// Returns the bit of a push in the masks of the attributes.
+    /// Returns the bit of a push in the masks of `self.attributes`, or 0 if `id` is outside the bundle's range.
     fn bit(&self, id: PushId) -> u64 {
         if self.covers(id) { 1 << (id.0 - self.row.first.0) } else { 0 }
     }
 
-    /// Returns whether a later push can join.
+    /// Returns whether `push` can be appended: it has the bundle's app and kind of sender, and its id and terminals
+    /// stay within `BUNDLE_LEN_MAX`. Its id must be higher than the bundle's ids.
     pub(super) fn has_room(&self, push: &NewSlot<'_>) -> bool {
         (push.app, push.sender) == (self.row.app, self.row.sender)
             && push.id.0 - self.row.first.0 < BUNDLE_LEN_MAX as u64
             && self.row.targets.len() + push.targets.len() <= BUNDLE_LEN_MAX
     }
 
-    /// Allocates as much room as another bundle has needed.
+    /// Reserves capacity for at least as many pushes and terminals as `other` has.
     pub(super) fn reserve_like(&mut self, other: &Self) {
         self.row.slots.reserve_exact(other.row.slots.len().next_power_of_two());
         self.row.targets.reserve_exact(other.row.targets.len().next_power_of_two());
@@ -293,7 +297,8 @@ impl Bundle {
         }
     }
 
-    /// Takes over the changes of a row that [`Self::push`] returned.
+    /// Writes a row that [`Self::push`] returned back into the bundle. Only the states of its terminals, `withdrawn`
+    /// and `settled_at_ms` may have changed.
     pub(super) fn update(&mut self, id: PushId, push: &PushRow) {
         let Some(at) = self.index_of(id) else { return };
         let targets = self.targets_of(at);
@@ -304,7 +309,8 @@ impl Bundle {
         debug_assert_eq!(self.push(id).as_ref(), Some(push), "a slot cannot hold this change");
     }
 
-    /// Finds terminals, if a push is pending for all of them and not withdrawn.
+    /// Locates `terminals` among the targets of push `id`. Returns `None` unless the push is pending for all of them
+    /// and not withdrawn.
     pub(super) fn find_pending(&self, id: PushId, terminals: &TerminalSet) -> Option<Place> {
         let slot = self.index_of(id).filter(|at| self.row.slots[*at].withdrawn.is_none())?;
         let (all, mut targets) = (&self.row.targets[self.targets_of(slot)], 0);
@@ -314,7 +320,8 @@ impl Bundle {
         Some(Place { slot, targets })
     }
 
-    /// Gives pending targets their final state. With the last one, the push settles.
+    /// Moves the selected pending terminals to `state`. If none remains pending, the push is marked as settled at
+    /// `now_ms`.
     pub(super) fn settle(&mut self, Place { slot, targets }: Place, state: State, now_ms: u64) {
         debug_assert!(State::Pending.may_become(state));
         let (all, mut is_settled) = (self.targets_of(slot), true);
@@ -434,7 +441,7 @@ impl Bundle {
     }
 }
 
-/// Returns the first key after those of all bundles that may contain an id up to `id`.
+/// Returns a key that sorts after the key of every bundle that may contain an id up to `id`.
 pub(crate) fn end_of_bundles(id: PushId) -> keys::Key {
     keys::after(keys::push(PushId(id.0.saturating_add(BUNDLE_LEN_MAX as u64 - 1))))
 }

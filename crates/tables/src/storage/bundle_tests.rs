@@ -26,7 +26,7 @@ fn row(nos: Range<u32>) -> PushRow {
     }
 }
 
-/// Pushes 5, 6 and 9, with two, no and one terminal.
+/// Returns a bundle of push 5 with two terminals, push 6 with none, and push 9 with one.
 fn bundle() -> Bundle {
     let mut bundle = Bundle::new(AppId(1), Sender::Terminal, PushId(5), 10);
     for (id, nos) in [(5, 1..3), (6, 3..3), (9, 4..5)] {

@@ -3,7 +3,8 @@
 //! The row is a version byte, followed by one record per push: the lowest byte of its id, the length of its message (4
 //! bytes), and the message in postcard. A bundle spans fewer than 256 ids, so that byte identifies the push.
 //!
-//! A second record with the same byte holds the push's [`Provenance`]. It omits a sender that equals the one before.
+//! A second record with the same id byte holds the push's [`Provenance`]. It omits the sender if the previous
+//! provenance in the row has the same one.
 
 use std::borrow::Cow;
 
@@ -20,7 +21,7 @@ use super::{error::StoreError, value::Stored as _};
 const VERSION: u8 = 2;
 const HEADER_LEN: usize = 5;
 
-/// A message to store, in the form that its command has.
+/// A message to store, either decoded or still encoded, depending on the command that carries it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum NewMessage<'a> {
     Decoded(&'a Message),
@@ -36,11 +37,11 @@ impl<'a> NewMessage<'a> {
     }
 }
 
-/// A row that is being written.
+/// Builds the row that holds the messages of a bundle.
 #[derive(Debug)]
 pub(super) struct BundledMessages {
     bytes: Vec<u8>,
-    /// The sender in the last provenance.
+    /// The sender of the provenance that was appended last.
     sender: String,
 }
 
@@ -85,12 +86,12 @@ impl BundledMessages {
     }
 }
 
-/// Returns a row with only the records of one push.
+/// Copies the message and provenance of push `id` from a bundle's `row` into a new row in the same format.
 pub(super) fn extract(key: &[u8], row: &[u8], id: PushId) -> Result<Vec<u8>, StoreError> {
     Ok(alone(id, &find(key, row, id)?, find_provenance(key, row, id)?.as_ref()))
 }
 
-/// Returns the row of one push.
+/// Encodes one push's message and provenance as a row in the format of a bundle's messages.
 pub(crate) fn alone(id: PushId, message: &Message, provenance: Option<&Provenance<'_>>) -> Vec<u8> {
     let mut row = BundledMessages::with_capacity(message.size());
     row.append(id, NewMessage::Decoded(message));
@@ -120,7 +121,7 @@ pub(crate) fn find_provenance(
     Ok(None)
 }
 
-/// Decodes the message of a push that the bundle has.
+/// Decodes the message of push `id`. The push must be in the bundle: a missing record is reported as damage.
 pub(crate) fn find(key: &[u8], row: &[u8], id: PushId) -> Result<Message, StoreError> {
     let record = records(row).find(|record| record[0] == id.0 as u8);
     record

@@ -1,7 +1,7 @@
-//! The uncommitted changes of a slice (the log entries that are applied together), by key.
+//! The uncommitted changes of a transaction, by key. One transaction applies one or more log entries.
 //!
 //! Apply reads single keys far more often than ranges, so the changes are kept in a hash map. They are sorted only for
-//! the digest at the end of an entry, for the write batch at the end of the slice, and for a scan.
+//! the digest at the end of an entry, for the write batch at the end of the transaction, and for a scan.
 
 use std::{
     cell::{Ref, RefCell},
@@ -19,9 +19,9 @@ use super::{
     value::Value,
 };
 
-/// The largest capacity, in rows, that is kept allocated from one slice to the next.
+/// The largest capacity, in rows, that is kept allocated from one transaction to the next.
 const KEPT_ROWS_MAX: usize = 128 * 1024;
-/// Rows are short and the hash is fastest on long input, so this many bytes are buffered before hashing.
+/// How many bytes are buffered before they are hashed, because rows are short and the hash is fastest on long input.
 const HASHED_AT_ONCE: usize = 4 * 1024;
 
 /// The change to one key.
@@ -34,9 +34,11 @@ pub(super) enum Change {
         gained: RoaringBitmap,
         earlier: RoaringBitmap,
     },
-    /// A chunk of an index, kept decoded until the entry ends. An empty set deletes the row.
+    /// The new value of an index row that holds a set of terminals, kept decoded until the entry ends. An empty set
+    /// deletes the row.
     Set(RoaringBitmap),
-    /// The same for a chunk of the filter index. Boxed, because it is rare and large.
+    /// The new value of a row of the filter index, kept decoded until the entry ends. A row without subscribers is
+    /// deleted. Boxed, because it is rare and large.
     Filter(Box<FilterChunk>),
 }
 
@@ -46,7 +48,8 @@ pub(super) struct Changes {
     rows: IndexMap<Key, Row, RandomState>,
     /// The rows that the current entry has changed.
     touched: Vec<Place>,
-    /// The rows that finished entries have added, as one sorted run for each entry.
+    /// The rows of the finished log entries, as one sorted run per entry. Each row is in the run of the entry that
+    /// first changed it.
     runs: Vec<Place>,
     /// Sorted keys for each column family, built only for families that are scanned.
     ordered: [RefCell<Ordered>; Family::ALL.len()],
@@ -62,8 +65,8 @@ struct Row {
 }
 
 impl Row {
-    /// Returns whether finished entries both created and deleted the row. Such rows are left out of the sorted keys, or
-    /// scans would have to skip more and more of them.
+    /// Returns whether the row was created and deleted again by log entries that have finished. Such rows are left out
+    /// of the sorted keys, or scans would have to skip more and more of them.
     fn is_gone(&self) -> bool {
         self.is_new && !self.is_touched && matches!(self.change, Change::Delete)
     }
@@ -72,7 +75,8 @@ impl Row {
 /// The tag of a key, and the index of its row in `Changes::rows`.
 type Place = (u8, usize);
 
-/// The sorted keys of one family among the first `upto` rows, without those that are gone.
+/// The sorted keys of one column family among the first `upto` of `Changes::rows`, except rows that were created and
+/// deleted again.
 #[derive(Debug, Default)]
 struct Ordered {
     places: BTreeMap<Key, usize>,
@@ -86,7 +90,7 @@ pub(super) struct InOrder<'a> {
 }
 
 impl Changes {
-    /// Clears the changes for the next slice.
+    /// Clears the changes for the next transaction.
     pub(super) fn clear(&mut self) {
         if self.rows.capacity() > KEPT_ROWS_MAX {
             *self = Self::default();
@@ -110,15 +114,16 @@ impl Changes {
         self.rows.get(key).map(|row| &row.change)
     }
 
-    /// Returns the change of a key, for the current entry to overwrite. Pass `is_absent` only if the row certainly does
-    /// not exist at this point.
+    /// Marks a key as changed by the current entry, and returns its change for the caller to overwrite. Pass
+    /// `is_absent` only if the row certainly does not exist at this point.
     pub(super) fn touch(&mut self, key: Key, is_absent: bool) -> &mut Change {
         super::meter::count(0);
         let tag = tag_of(&key);
         let entry = self.rows.entry(key);
         let place = (tag, entry.index());
         let row = match entry {
-            // Leave `is_new` unchanged: a row that this slice has deleted is absent, but may still be in the database.
+            // Leave `is_new` unchanged: a row that this transaction has deleted is absent, but may still be in the
+            // database.
             Entry::Occupied(row) => {
                 let ordered = self.ordered[Family::of(row.key()) as usize].get_mut();
                 if row.index() < ordered.upto && row.get().is_gone() {
@@ -168,8 +173,8 @@ impl Changes {
         rows.filter(|(_, row)| !row.is_gone()).map(|(key, row)| (key, &row.change)).collect()
     }
 
-    /// Returns the changes of a family in key order. Each row is sorted in once, by the first scan of its family after
-    /// the row was added.
+    /// Returns the changes of a family in key order. Each row is inserted into the sorted keys only once, by the first
+    /// scan of its family after the row was added.
     pub(super) fn in_order(&self, family: Family) -> InOrder<'_> {
         let ordered = &self.ordered[family as usize];
         // A nested scan finds no new rows, so it does not borrow mutably while the outer scan reads.
@@ -198,7 +203,8 @@ fn tag_of(key: &Key) -> u8 {
     key.first().copied().unwrap_or_default()
 }
 
-/// Sorts by tag first and then by key, which is fast because the rows of most tags arrive in order, as push ids do.
+/// Sorts `places` by key. Grouping them by tag first makes this fast, because the rows of most tags are added in key
+/// order, for example by push id.
 fn sort(rows: &IndexMap<Key, Row, RandomState>, places: &mut [Place]) {
     places.sort_by_key(|(tag, _)| *tag);
     for of_tag in places.chunk_by_mut(|one, other| one.0 == other.0) {
@@ -207,7 +213,8 @@ fn sort(rows: &IndexMap<Key, Row, RandomState>, places: &mut [Place]) {
 }
 
 impl Change {
-    /// Appends the change to the digest's input. Afterwards the change is a put, a deletion or a union.
+    /// Appends the change to `hashed`, the buffered input of `hash`; a long value is hashed at once. `Set` and `Filter`
+    /// are first encoded as a `Put` or `Delete`, and a `Union` then moves `gained` into `earlier`.
     fn end_entry(&mut self, key: &[u8], hashed: &mut Vec<u8>, hash: &mut Xxh3) {
         if matches!(self, Self::Set(_) | Self::Filter(_)) {
             *self = self.encode_chunk().map_or(Self::Delete, |bytes| Self::Put(bytes.into()));
@@ -242,8 +249,8 @@ impl Change {
         }
     }
 
-    /// Calls `look` with the value that a reader sees, or returns `None` if the row is deleted. For a union this is
-    /// only the added terminals, so such sets must be read as blocks.
+    /// Calls `look` with the value that a reader sees, or returns `None` if the row is deleted. For a union, that value
+    /// has only the added terminals, so the sets of broad pushes must be read with `Read::block` instead.
     pub(super) fn show<T>(&self, look: impl FnOnce(&[u8]) -> T) -> Option<T> {
         match self {
             Self::Put(value) => Some(look(value)),

@@ -41,14 +41,15 @@ const PREFIX: &str = "tables-";
 /// How many rows an iterator steps over to reach a key before it seeks instead.
 const ROWS_PASSED_MAX: usize = 12;
 
-/// How many deleted rows and tombstones in a row [`Db::brief_owed_steps`] passes over.
+/// How many consecutive deleted rows and tombstones a lookup with [`Db::brief_owed_steps`] skips before it gives up.
 const DELETED_PASSED_MAX: u64 = 256;
 
 /// An open database directory.
 pub(crate) struct Db {
     pub(super) rocks: DB,
     pub(crate) directory: PathBuf,
-    /// The lock of the view keeps scans and commits from running at the same time.
+    /// Where scans of each queue can start. Scans and commits both update this, but the view's lock keeps them from
+    /// running at the same time.
     pub(super) scan_starts: Mutex<ScanStarts>,
 }
 
@@ -68,7 +69,8 @@ impl Db {
         };
         let db = Self::open(&path.join(&current))?;
         remove_others(path, &current).map_err(io)?;
-        // DURABILITY: the log is purged up to what is flushed here, so a new directory must survive a crash.
+        // DURABILITY: the Raft log is purged up to what this database has flushed, so its directory must survive a
+        // crash.
         sync_directory(path).map_err(io)?;
         Ok(db)
     }
@@ -129,7 +131,7 @@ impl Db {
         self.owed_steps_with(ReadOptions::default())
     }
 
-    /// Like [`Self::owed_steps`], but a lookup [gives up](Steps::has_given_up) among many deleted rows.
+    /// Like [`Self::owed_steps`], but a lookup [gives up](Steps::has_given_up) if it has to skip many deleted rows.
     pub(crate) fn brief_owed_steps(&self) -> Result<Steps<'_>, StoreError> {
         let mut options = ReadOptions::default();
         options.set_max_skippable_internal_keys(DELETED_PASSED_MAX);
@@ -555,8 +557,8 @@ pub(crate) trait Read {
     }
 }
 
-/// Binary search over rows whose keys ascend with a number in `low..high`. Returns the first number from which no row
-/// is early.
+/// Returns the lowest number in `low..high` from whose key on `is_early` accepts no row, or `high` if there is none.
+/// This is a binary search: `key_of` must ascend, and all early rows must precede the others. Numbers may lack a row.
 pub(crate) fn first_not_early(
     tables: &impl Read,
     (mut low, mut high): (u64, u64),

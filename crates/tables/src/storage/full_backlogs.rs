@@ -1,17 +1,21 @@
-//! Remembers which backlogs were full recently, for reports, and which acknowledgements should be delayed because of them.
+//! Remembers which backlogs were full recently, for reports, and which acknowledgements should be delayed because of
+//! them.
 //!
-//! None of this is stored, and apply never reads it. Every control node collects the same since it started.
+//! None of this is stored, and apply never reads it. Each control node collects it from the entries that it has applied
+//! since it started.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{AppId, PushId, TerminalId, TerminalNo};
 
-/// The consumers of one app that are named. The counts of the least recent are moved to an entry without a name.
+/// The most consumers (terminals or shares) per app that are counted by name. Beyond that, the counts of the one whose
+/// backlog was full least recently move to an entry without a name.
 const NAMED_MAX: usize = 32;
-/// The most delays that are remembered: the full publish lanes of four edges. The oldest are forgotten.
+/// The most acknowledgement delays that are remembered: enough for the full publish lanes of four edges. The oldest are
+/// forgotten.
 const DELAYS_MAX: usize = 256 * 1024;
 
-/// What became of a push for a full backlog.
+/// What happened to a push that found a backlog full.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Overflow {
     Dropped,
@@ -19,12 +23,12 @@ pub(crate) enum Overflow {
     Delayed,
 }
 
-/// How often something has happened.
+/// How many pushes a full backlog has dropped, refused or delayed, and when it last did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Occurrences {
     /// The number of pushes.
     pub count: u64,
-    /// The log time of the last one.
+    /// The log time of the last such push.
     pub last_at_ms: u64,
 }
 
@@ -33,7 +37,8 @@ pub struct Occurrences {
 pub struct FullBacklog {
     /// The consumer's app.
     pub app: AppId,
-    /// The terminal's id, or `$share/NAME/FILTER`. `None` stands for all consumers for whose names there is no room.
+    /// The terminal's id, or `$share/NAME/FILTER`. `None` marks the sum over the app's consumers that exceed the limit
+    /// on names.
     pub consumer: Option<TerminalId>,
     /// The pushes that were dropped as `over-quota`.
     pub dropped: Occurrences,
@@ -76,7 +81,7 @@ impl Occurrences {
     }
 }
 
-/// What one slice has found. Its pushes bound it.
+/// The full backlogs and acknowledgement delays that one transaction has recorded. Its pushes bound the size.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     backlogs: BTreeMap<(AppId, TerminalNo), FullBacklog>,
@@ -84,7 +89,8 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// Returns `false`, and counts nothing, unless the terminal was [added](Self::add).
+    /// Counts a push that found the terminal's backlog full. Returns `false`, and counts nothing, unless the terminal
+    /// was [added](Self::add).
     pub(crate) fn count(&mut self, app: AppId, no: TerminalNo, what: Overflow, at_ms: u64) -> bool {
         self.backlogs.get_mut(&(app, no)).map(|backlog| backlog.count(what, at_ms)).is_some()
     }
@@ -98,17 +104,17 @@ impl Found {
     }
 }
 
-/// What the committed slices have found.
+/// The full backlogs and acknowledgement delays that committed transactions have recorded.
 #[derive(Debug, Default)]
 pub(super) struct FullBacklogs {
     by_app: BTreeMap<AppId, OfApp>,
-    /// In the order of the pushes.
+    /// The milliseconds by which to delay each push's acknowledgement, sorted by push id.
     delays: VecDeque<(PushId, u16)>,
 }
 
 #[derive(Debug, Default)]
 struct OfApp {
-    /// The most recent last.
+    /// The backlogs that are counted by name. The one that was full most recently comes last.
     named: VecDeque<FullBacklog>,
     others: Option<FullBacklog>,
 }
@@ -130,7 +136,7 @@ impl FullBacklogs {
         }
     }
 
-    /// Forgets the backlogs that have not been full since this time, and returns the others.
+    /// Forgets the backlogs that have not been full since `at_ms`, and returns the others.
     pub(super) fn since(&mut self, at_ms: u64) -> Vec<FullBacklog> {
         self.by_app.retain(|_, OfApp { named, others }| {
             named.retain(|backlog| backlog.last_at_ms() >= at_ms);

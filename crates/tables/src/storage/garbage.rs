@@ -66,7 +66,7 @@ impl Db {
         Family::ALL.into_iter().map(size).sum()
     }
 
-    /// Returns when the oldest open snapshot was taken, rounded down to a second.
+    /// Returns when the oldest open RocksDB snapshot was taken, rounded down to a second.
     pub(crate) fn oldest_reader(&self) -> Result<Option<SystemTime>, StoreError> {
         let seconds =
             self.rocks.property_int_value("rocksdb.oldest-snapshot-time")?.filter(|seconds| *seconds > 0);
@@ -101,7 +101,7 @@ impl Db {
     ) -> Result<(), StoreError> {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
-        // A file that was moved to the last level unchanged still has its tombstones.
+        // Rewrite the last level too, because a file that was moved there unchanged still has its tombstones.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.set_blob_age_cutoff(family, blob_share)?;
         self.rocks.compact_range_cf_opt(self.family(family)?, from.as_ref(), to.as_ref(), &options);

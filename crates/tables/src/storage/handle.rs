@@ -1,7 +1,7 @@
 //! [`Tables`], the handle through which the committed tables are read.
 //!
-//! Each domain adds its queries to [`Tables`]. A query sees the tables at one log position, and its cost is bounded by
-//! its `limit` or by the size of its result.
+//! Other modules of this crate add their queries to [`Tables`]. A query sees the tables at one log position, and its
+//! cost is bounded by its `limit` or by the size of its result.
 //!
 //! Queries do not return errors. If reading the local database fails, the query returns an empty result and
 //! [`Tables::failure`] reports the error. The node must then exit.
@@ -34,7 +34,7 @@ pub struct Tables {
 
 #[derive(Debug)]
 struct Shared {
-    /// Locked for writing only to commit a slice of entries or to replace the database.
+    /// Locked for writing only to commit a transaction or to replace the database.
     view: RwLock<View>,
     /// The error of the first read that failed.
     failure: Mutex<Option<StoreError>>,
@@ -85,13 +85,13 @@ impl Tables {
         tally.into_iter().map(|((app, kind), count)| (app, ReceiptKind::from_code(kind), count)).collect()
     }
 
-    /// Returns the backlogs that have been full since this log time, as far as this process has seen, and forgets the others.
+    /// Returns the backlogs that this process has seen full since the log time `since_ms`, and forgets the others.
     pub fn full_backlogs(&self, since_ms: u64) -> Vec<FullBacklog> {
         self.shared.full_backlogs.lock().since(since_ms)
     }
 
-    /// Returns the messages of terminals in `first..=last` that have just entered a full backlog, each with the
-    /// milliseconds by which its acknowledgement should be delayed.
+    /// Returns the push ids in `first..=last` of terminals' messages that have recently entered a full backlog, each
+    /// with the milliseconds by which its acknowledgement should be delayed.
     pub fn delays(&self, first: PushId, last: PushId) -> Vec<(PushId, u16)> {
         self.shared.full_backlogs.lock().delays(first, last)
     }
@@ -158,8 +158,8 @@ impl Tables {
         waited
     }
 
-    /// Commits a slice. Readers see all of it or none, because the database, the head and the caches change under one
-    /// lock.
+    /// Commits a transaction. Readers see all of it or none, because the database, the applied position and the caches
+    /// change under one lock.
     pub(crate) fn commit(&self, mut outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
         let Tally { states, full_backlogs } = std::mem::take(&mut outcome.tally);
         self.shared.full_backlogs.lock().add(full_backlogs);

@@ -45,7 +45,8 @@ impl Key {
         self.extend_on_heap(more);
     }
 
-    /// Not inlined, so that [`Self::extend`] is, and copies integers without a call.
+    /// Appends bytes that do not fit inline. Never inlined, so that [`Self::extend`] stays small enough to be inlined
+    /// and copies integers without a call.
     #[inline(never)]
     fn extend_on_heap(&mut self, more: &[u8]) {
         match &mut self.0 {

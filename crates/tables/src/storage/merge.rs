@@ -3,9 +3,10 @@
 //! Receipts are written as small operands instead of rewriting the whole set (measured: 0.03 CPU-µs per receipt,
 //! against 2.8 with one row per receipt).
 //!
-//! Reads must merge all unflushed operands. Counting over many of them took 195 ms, against 8 ms over at most 64, so a
-//! transaction writes the whole set for about one change in 64. RocksDB's `max_successive_merges` would cost two thirds
-//! of apply's time instead, because past its bound every write reads all operands.
+//! Reads must merge all unflushed operands. Counting a push's terminals took 195 ms over many operands, against 8 ms
+//! over at most 64, so a transaction writes a state's whole set for about one change in 64. Using RocksDB's
+//! `max_successive_merges` instead would cost two thirds of apply's time, because past that bound every write reads all
+//! operands.
 //!
 //! RocksDB calls the operator during reads, flushes and compactions, with whatever bytes are on disk. A panic or `None`
 //! would block the database permanently. So input that cannot be parsed produces [`DAMAGED`], which a later read

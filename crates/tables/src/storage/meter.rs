@@ -1,11 +1,11 @@
-//! Counts the rows that a thread reads and writes, so that debug builds can fail when a log entry or a turn of the leader
-//! exceeds its budget. Other builds count nothing.
+//! Counts the rows that a thread reads and writes, so that debug builds can fail when a log entry or a turn of the
+//! leader exceeds its budget. Other builds count nothing.
 
 use std::cell::Cell;
 
 use cluster_proto::limits::PAYLOAD_LEN_MAX;
 
-/// A large value counts as one more row for each so many bytes.
+/// A value counts as one row, plus one for every this many bytes.
 const BYTES_PER_ROW: usize = 1024;
 
 thread_local! {
@@ -32,8 +32,8 @@ fn total() -> u64 {
     if cfg!(debug_assertions) { ROWS.get() } else { 0 }
 }
 
-/// Counts one row whose value has `len` bytes. A large message counts like the largest push, because no step can read less
-/// than a whole message.
+/// Counts one row whose value has `len` bytes. At most `PAYLOAD_LEN_MAX` bytes count, because a larger message must be
+/// read whole however small the budget is.
 #[inline]
 pub(super) fn count(len: usize) {
     if cfg!(debug_assertions) {

@@ -1,4 +1,4 @@
-//! The storage layer under all domains of the tables: the database, its keys and values, and its caches. It knows
+//! The storage layer under the other modules of this crate: the database, its keys and values, and its caches. It knows
 //! nothing about commands.
 //!
 //! Apply reads and writes through a [`txn::Txn`], and queries read a [`view::View`]. Both implement [`db::Read`].

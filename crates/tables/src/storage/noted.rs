@@ -7,11 +7,11 @@ use cluster_proto::{AppId, PushId, TerminalSet, receipts::ReceiptKind};
 
 use super::full_backlogs::Found;
 
-/// The notes of the current entry, and the counts for metrics.
+/// The accepted pushes and state changes of the current log entry, and the counts for metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Noted {
     entry: Vec<(About, Note)>,
-    /// The counts of the slice's finished entries.
+    /// The transaction's counts for metrics and reports. An entry's states are added when the entry ends.
     pub(super) tally: Tally,
 }
 
@@ -47,7 +47,8 @@ impl Noted {
         notes
     }
 
-    /// Returns the terminals that have reached each kind of state in this entry so far.
+    /// Returns the sets of terminals that have changed state in this entry so far, each with its app, push and receipt
+    /// kind.
     pub(crate) fn gains(&self) -> impl Iterator<Item = (About, &TerminalSet)> {
         self.entry.iter().filter_map(|(about, note)| match note {
             Note::Gained(terminals) => Some((*about, terminals)),

@@ -12,8 +12,8 @@ use super::{error::StoreError, keys::Family, merge};
 /// read these files in snapshots and after a downgrade. Change it only together with a level.
 pub const ROCKSDB_FILES: i32 = 7;
 
-/// Flushes and compactions hand their files to the disk in pieces of this size. Otherwise the final fsync writes a whole
-/// file at once, and the Raft log's next fsync waits behind it.
+/// Flushes and compactions hand their files to the disk in pieces of this size. Otherwise the final fsync writes a
+/// whole file at once, and the Raft log's next fsync waits behind it.
 pub const BYTES_PER_SYNC: u64 = 1024 * 1024;
 
 /// The size limit for the memtables of all families. They are flushed together, so this bounds what a restart has to
@@ -28,8 +28,8 @@ const BLOCK_CACHE_LEN: usize = 128 * 1024 * 1024;
 /// settled).
 const DELETIONS: (usize, usize) = (256, 512);
 
-/// The prefix of owed keys that Bloom filters cover: the tag, and the terminal or block. A terminal's owed rows may be
-/// in several files, and the filters rule out most of them.
+/// The length of the prefix of owed keys that Bloom filters cover: the tag, and the terminal or block. A terminal's
+/// owed rows may be in several files, and the filters rule out most of them.
 pub(super) const OWED_PREFIX_LEN: usize = 5;
 
 /// The maximum number of open files, if the process's limit allows it. Sets, indexes and queues can make many small
@@ -43,8 +43,8 @@ const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.F
 /// The size of a memtable's Bloom filter, as a fraction of the memtable.
 const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 
-/// Starts a new manifest with each change of the files. An old one has the first and last key of deleted files, which may
-/// name an erased user.
+/// Makes RocksDB start a new manifest whenever its set of files changes. A manifest keeps the first and last key of
+/// deleted files, and such a key may name an erased user.
 const FRESH_MANIFESTS: &str = "max_manifest_file_size=1;max_manifest_space_amp_pct=0";
 
 pub(super) fn database() -> Options {
@@ -58,7 +58,7 @@ pub(super) fn database() -> Options {
     options.set_max_background_jobs(2);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     options.set_max_open_files(open_files_max().min(OPEN_FILES_MAX));
-    // The last reader of a flushed memtable would otherwise free it, in a log entry or a turn of the leader.
+    // Free flushed memtables in the background. Otherwise their last reader would, which delays apply or the leader.
     options.set_avoid_unnecessary_blocking_io(true);
     options.set_keep_log_file_num(4);
     options

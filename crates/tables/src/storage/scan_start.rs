@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use super::keys::{self, Key};
 
-/// There are a few ranges per app and per long backlog, and one per block. At this limit all starts are forgotten.
+/// The most queues whose start is remembered; at this limit all starts are forgotten. There are a few queues per app
+/// and per long backlog, and one per block.
 const SCAN_STARTS_MAX: usize = 256 * 1024;
 
 /// Maps a queue's prefix ([`keys::queue_of`]) to a key before which the queue has no committed row.
@@ -17,15 +18,16 @@ const SCAN_STARTS_MAX: usize = 256 * 1024;
 pub(crate) struct ScanStarts(BTreeMap<Key, Key>);
 
 impl ScanStarts {
-    /// Returns the key at which a scan may start instead, if `from..end` lies within a queue and starts before its
-    /// first row.
+    /// Returns the key at which a scan of `from..end` may start instead of `from`. Returns `None` unless the range lies
+    /// within one queue and `from` is not after that queue's remembered start.
     pub(crate) fn of(&self, from: &[u8], end: &Key) -> Option<Key> {
         let queue = Key::from(keys::queue_of(from)?);
         let front = self.0.get(&queue).unwrap_or(&queue);
         (from <= &front[..] && *end <= keys::prefix_end(&queue)).then(|| front.min(end).clone())
     }
 
-    /// Records that such a scan found no row before `first`.
+    /// Records that the queue of `from` has no row before `first`. Call this only after a scan from the key that `of`
+    /// returned.
     pub(crate) fn advance(&mut self, from: &[u8], first: Key) {
         let Some(queue) = keys::queue_of(from).map(Key::from) else { return };
         if self.0.len() >= SCAN_STARTS_MAX {
@@ -36,7 +38,7 @@ impl ScanStarts {
         }
     }
 
-    /// Moves the start of a queue back if a row was written before it. Must be called when rows are committed.
+    /// Moves the start of `key`'s queue back to `key`, if `key` is earlier. Must be called when rows are committed.
     pub(super) fn written(&mut self, key: Key) {
         if let Some(front) = keys::queue_of(&key).and_then(|queue| self.0.get_mut(&Key::from(queue)))
             && key < *front

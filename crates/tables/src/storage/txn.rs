@@ -1,10 +1,10 @@
 //! The transaction in which apply works: an overlay over the committed tables.
 //!
-//! Apply reads its own writes. Nothing reaches the database until the whole slice (the log entries that are applied
-//! together) is done, and then it is written as one batch, sorted by key.
+//! Apply reads its own writes. One transaction applies a *slice* of one or more log entries. Nothing reaches the
+//! database until all of them are done, and then the changes are written as one batch, sorted by key.
 //!
 //! At the end of each entry, its changes are hashed into the digest chain. The digest therefore depends only on the
-//! entries, and never on how they were grouped into slices.
+//! entries, and never on how they were grouped into transactions.
 
 mod agreed;
 mod bundles;
@@ -52,13 +52,14 @@ use super::{
 };
 use crate::effect::Effect;
 
-/// About one in this many changes of a stored set writes the whole set instead of a merge operand. This bounds the
-/// operands that a read must merge, however often the set changes before a flush. (A block that is changed without
-/// being read gets at most one operand per terminal that was pending when it became sparse.) Debug builds write whole
-/// sets more often, so that tests cover both paths.
+/// About one in this many changes to the set of a delivery state writes the whole set instead of a merge operand. This
+/// bounds the operands that a read must merge, however often the set changes before a flush. (`settle_unread` cannot
+/// write a whole set, but adds at most one operand for each terminal with its own owed row in the block.) Debug builds
+/// write whole sets more often, so that tests cover both paths.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// For sizing a write batch: the bytes of one row's type, family and lengths, and the bytes of a typical union.
+/// For sizing a write batch: the bytes of one row's type, family and lengths. `UNION_ROOM` is the size of a typical
+/// merge operand.
 const BATCH_ROW_ROOM: usize = 12;
 const UNION_ROOM: usize = 64;
 
@@ -71,39 +72,41 @@ pub(crate) struct Workspace {
     scratch: Vec<u8>,
 }
 
-/// The transaction for one slice of entries.
+/// The transaction for log entries that are applied and committed together.
 pub(crate) struct Txn<'a> {
     db: &'a Db,
     cache: &'a Mutex<BlockCache>,
     owed: &'a Mutex<OwedCache>,
     /// Apply's caches, which are derived from the tables.
     pub(crate) memory: &'a mut Memory,
-    /// Cluster-wide state, including the changes that this slice has made to it.
+    /// Cluster-wide state, including the changes that this transaction has made to it.
     pub(crate) agreed: Agreed,
     pub(crate) effects: &'a mut Vec<Effect>,
     pub(crate) head: Head,
     /// What the current entry may still spend on work that it can defer.
     pub(crate) budget: Budget,
-    /// Changes that the share index takes over at commit.
+    /// The shares that were added or removed. The view's index of shares is updated with them at commit.
     pub(crate) share_changes: Vec<ShareChange>,
     work: &'a mut Workspace,
     /// The changes of delivery state in the current entry, for the receipt streams.
     pub(crate) noted: Noted,
     /// The terminals whose previous users are signed out when the current command ends.
     pub(crate) users_left: Vec<(AppId, TerminalNo)>,
-    /// The pushes in flight to such terminals, as the current command reports them.
+    /// The pushes in flight to terminals whose user changes or whose session ends, as the current command lists them.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
-    /// The resolved late audience that the current command carries.
+    /// The terminals of a push whose audience is resolved at release, if the current command carries them.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
-    /// The pushes that waited for a user whom the current command has given a terminal.
+    /// The pushes that were waiting for a user's next terminal, if the current command has given the user one.
     pub(crate) users_found: Vec<PushId>,
-    /// The app and the span of push ids that this slice has last indexed.
+    /// The app and first push id of the `keys::span` row that this transaction last ensured, so that it is not looked
+    /// up for every push.
     pub(crate) last_span: Option<(AppId, PushId)>,
-    /// The blocks of broad pushes that this slice has read, with its changes. They enter the block cache at commit.
+    /// The blocks of broad pushes that this transaction has read or created, with its changes. They enter the block
+    /// cache at commit.
     blocks: RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
-    /// Changes to blocks that were not read. They are replayed if the slice reads the block later.
+    /// Changes to blocks that were not read. They are replayed if the transaction reads the block later.
     unread: RefCell<Unread>,
-    /// The blocks whose audience this slice has stored.
+    /// The blocks whose audience this transaction has stored.
     new_blocks: Vec<(PushId, u16)>,
     bundles: Bundles<'a>,
     /// The current entry's changes to [`keys::owed_count`] rows. Each is written once, however many pushes change it.
@@ -115,7 +118,7 @@ pub(crate) struct Txn<'a> {
 /// For each block of a push, the terminals that were moved to each state, in order.
 type Unread = BTreeMap<(PushId, u16), Vec<(State, RoaringBitmap)>>;
 
-/// The result of a slice, ready to be committed.
+/// The result of a transaction, ready to be committed.
 pub(crate) struct Outcome {
     pub(super) batch: WriteBatch,
     pub(super) head: Head,
@@ -127,11 +130,11 @@ pub(crate) struct Outcome {
     pub(super) share_changes: Vec<ShareChange>,
     /// Apps whose rows changed.
     pub(super) apps: Vec<AppId>,
-    /// Apps whose [`keys::app_has_quiet_hours`] changed, and whether it exists now.
+    /// The apps whose [`keys::app_has_quiet_hours`] row changed, each with whether that row exists now.
     pub(super) quiet_flags: Vec<(AppId, bool)>,
     /// Terminals whose profiles changed. Empty until the cluster has had quiet hours.
     pub(super) profiles: Vec<TerminalNo>,
-    /// Like `profiles`, for the defaults of any app.
+    /// Whether the profile defaults of any app changed. Always `false` until the cluster has had quiet hours.
     pub(super) changes_profile_defaults: bool,
     pub(super) changes_login_counts: bool,
     pub(super) changes_settings: bool,
@@ -152,7 +155,7 @@ impl<'a> Txn<'a> {
         head: Head,
         effects: &'a mut Vec<Effect>,
     ) -> Self {
-        // A slice that failed may have left changes behind.
+        // A transaction that failed may have left changes behind.
         work.changes.clear();
         Self {
             bundles: Bundles::new(young, PushId::new(agreed.partition, head.last_push)),
@@ -262,8 +265,8 @@ impl<'a> Txn<'a> {
         *self.work.changes.touch(key, false) = Change::Put(bytes.into());
     }
 
-    /// Like `put`, for a key that certainly does not exist. If the key did exist, deleting it in the same slice would
-    /// leave the stored row behind.
+    /// Like `put`, for a key that certainly does not exist. If the key did exist, deleting it in the same transaction
+    /// would leave the stored row behind.
     pub(crate) fn insert<T: Stored>(&mut self, key: Key, value: &T) {
         let value = self.encode(value);
         self.insert_bytes(key, value);
@@ -287,7 +290,8 @@ impl<'a> Txn<'a> {
         *self.work.changes.touch(key, false) = Change::Delete;
     }
 
-    /// Returns a chunk of an index for changing. It is encoded when the entry ends.
+    /// Returns the set of terminals under `key` for changing, or an empty set if there is no row. The set is encoded
+    /// when the entry ends, and its row is deleted if it is empty then.
     pub(crate) fn set_mut(&mut self, key: Key) -> Result<&mut RoaringBitmap, StoreError> {
         if !matches!(self.work.changes.get(&key), Some(Change::Set(_))) {
             let set = self.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?;
@@ -299,14 +303,14 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Like [`Self::set_mut`], but writes nothing for a chunk that does not exist.
+    /// Like [`Self::set_mut`], but returns `None` and writes nothing if the row does not exist.
     pub(crate) fn existing_set_mut(&mut self, key: Key) -> Result<Option<&mut RoaringBitmap>, StoreError> {
         let exists =
             matches!(self.work.changes.get(&key), Some(Change::Set(_))) || self.show(&key, |_| ())?.is_some();
         exists.then(|| self.set_mut(key)).transpose()
     }
 
-    /// Like [`Self::set_mut`], for a chunk of the filter index.
+    /// Like [`Self::set_mut`], for a filter's subscribers in one block.
     pub(crate) fn filter_mut(&mut self, key: Key) -> Result<&mut FilterChunk, StoreError> {
         if !matches!(self.work.changes.get(&key), Some(Change::Filter(_))) {
             let chunk = self.show(&key, |bytes| value::decode_filter(&key, bytes))?.transpose()?;
@@ -388,13 +392,13 @@ impl<'a> Txn<'a> {
         self.has_read(push, block) || self.cache.lock().contains(push, block)
     }
 
-    /// Returns whether this slice already holds the sets of a block.
+    /// Returns whether this transaction has already read or created the sets of a block.
     pub(crate) fn has_read(&self, push: PushId, block: u16) -> bool {
         self.blocks.borrow().contains_key(&(push, block))
     }
 
-    /// Like [`Self::settle_block`], without reading the block. The terminals must be known to be pending, and the slice
-    /// must not have read the block.
+    /// Like [`Self::settle_block`], without reading the block. The terminals must be known to be pending, and the
+    /// transaction must not have read the block.
     pub(crate) fn settle_unread(
         &mut self,
         push: PushId,
@@ -446,8 +450,8 @@ impl<'a> Txn<'a> {
         self.noted.accepted(app, push, audience_len);
     }
 
-    /// Ends an entry, and chains its changes into the digest. The digest is independent of slices and of how the
-    /// database stores the changes.
+    /// Ends an entry, and chains its changes into the digest. The digest depends neither on how entries are grouped
+    /// into transactions nor on how the database stores the changes.
     pub(crate) fn finish_entry(&mut self) {
         self.write_bundles();
         self.file_due();
@@ -466,7 +470,7 @@ impl<'a> Txn<'a> {
     }
 
     pub(crate) fn finish(mut self) -> Result<Outcome, StoreError> {
-        // A recovery has no entry.
+        // A recovery changes the tables without a log entry, so `finish_entry` may not have written the counts.
         self.write_owed_counts();
         self.put(keys::head(), &self.head.clone());
         let changes_login_counts = self.work.changes.get(&keys::login_counts()).is_some();
@@ -519,8 +523,8 @@ impl<'a> Txn<'a> {
                         Some(mut whole) => batch.put_cf(family, key, encode_set(&mut whole)),
                         None => batch.merge_cf(family, key, encode_set(&mut earlier.clone())),
                     },
-                    // Most pushes settle in the entry that withdraws them. Skip their tombstones, or scans for the few
-                    // pushes that still wait would have to step over them.
+                    // Write no tombstone for a `withdrawn` row that the database never had. Most pushes settle in the
+                    // entry that withdraws them, and scans for the other few would have to skip their tombstones.
                     _ if key.starts_with(&withdrawns) && self.db.get(key)?.is_none() => {}
                     Change::Delete | Change::Set(_) | Change::Filter(_) => {
                         self.work.stored.borrow_mut().set(key, None);
@@ -558,7 +562,8 @@ impl<'a> Txn<'a> {
         })
     }
 
-    /// Calls `look`, which must not read the tables, with the committed value of a row.
+    /// Calls `look` with the committed value of a row. `look` must not read the tables, because the row cache may be
+    /// borrowed.
     fn show_stored<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
         if !keys::is_read_again(key) {
             return Ok(self.db.get_pinned(key)?.map(|bytes| look(&bytes)));
@@ -574,7 +579,7 @@ impl<'a> Txn<'a> {
         Ok(self.load(key)?.as_deref().map(look))
     }
 
-    /// Returns the committed value of a row that was not used recently, and caches it.
+    /// Returns the committed value of a row that is not in the cache's young generation, and caches it there.
     fn load(&self, key: &Key) -> Result<Option<Value>, StoreError> {
         let mut cache = self.work.stored.borrow_mut();
         if let Some(known) = cache.promote(key) {
@@ -618,8 +623,9 @@ fn read_block(
     Ok(sets)
 }
 
-/// Returns the whole set of `key` if a hash selects this change to write it instead of a merge operand. Both ways store
-/// the same set, and the choice does not affect the digest.
+/// Returns the whole set under `key`, to be written instead of a merge operand, if a hash of the key and the log index
+/// selects it and it is a delivery state's set in `blocks`. Both ways store the same set, and the choice does not
+/// affect the digest.
 fn whole_set(
     blocks: &RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
     key: &[u8],
@@ -655,7 +661,7 @@ impl Read for Txn<'_> {
         let changes = self.work.changes.in_order(Family::of(from));
         let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
-        // Deleted rows do not count, or the count would depend on whether their slice is committed.
+        // The meter does not count deleted rows, or its count would depend on whether the deletion is committed.
         meter::count(0);
         let mut visit = |key: &[u8], bytes: &[u8]| {
             meter::count(bytes.len());

@@ -209,7 +209,7 @@ pub(crate) fn decode_holder(key: &[u8], bytes: &[u8]) -> Result<(AppId, Terminal
     head.map(|(holder, _)| holder).ok_or_else(|| StoreError::damaged(TerminalRow::NAME, key))
 }
 
-/// Decodes a chunk of the filter index.
+/// Decodes a row of the filter index: one filter's subscribers in one block.
 pub(crate) fn decode_filter(key: &[u8], bytes: &[u8]) -> Result<FilterChunk, StoreError> {
     FilterChunk::parse(bytes).ok_or_else(|| StoreError::damaged("filter", key))
 }

@@ -42,24 +42,27 @@ pub(crate) struct View {
     pub(crate) cache: Mutex<BlockCache>,
     pub(crate) owed: Mutex<OwedCache>,
     pub(crate) runs: Mutex<Runs>,
-    /// Apply's cache of aliases, which may be one slice ahead of the view.
+    /// Apply's cache of the terminals of aliases. It may already reflect the transaction that is being applied.
     pub(crate) devices: Arc<RwLock<Devices>>,
     pub(crate) shares: ShareIndex,
     pub(crate) young: Young,
-    /// The filed bundle that was read last since the commit, because queries often ask for consecutive pushes.
+    /// The bundle that was last read from the database, because queries often ask for consecutive pushes. Every commit
+    /// clears it.
     pub(crate) last_read: Mutex<Option<Arc<Bundle>>>,
-    /// The large retained message that was last read for a page, because its subscribers tend to ask together.
+    /// The large retained message that was last read for a subscriber, because other subscribers tend to ask for it at
+    /// the same time.
     pub(crate) large_retained: Mutex<Option<(PushId, Message)>>,
     /// All apps, kept in memory because every CONNECT looks one up.
     pub(crate) apps: BTreeMap<AppId, AppRow>,
-    /// The same apps by name, because every API call names one.
+    /// The id of each app by its name, kept in memory because every API call names an app.
     pub(crate) app_names: BTreeMap<String, AppId>,
-    /// The apps that have had quiet hours, because every dispatch and pull asks.
+    /// The apps that have had quiet hours, kept in memory because every dispatch and pull checks this.
     pub(crate) quiet_apps: BTreeSet<AppId>,
     pub(crate) profile_changes: ProfileChanges,
-    /// Kept in memory because every anonymous CONNECT needs them.
+    /// The change counters of the login configuration and of users, kept in memory because every anonymous CONNECT
+    /// needs them.
     pub(crate) login_counts: LoginCounts,
-    /// Kept in memory because every push needs some of them.
+    /// The cluster's values for the nodes' settings, kept in memory because every push needs some of them.
     pub(crate) shared_settings: Arc<SharedSettings>,
 }
 
@@ -118,7 +121,7 @@ impl View {
         EntryPosition { term: self.head.term, index: self.head.index }
     }
 
-    /// Writes a slice to the database, and updates the in-memory state to match.
+    /// Writes a transaction's changes to the database, and updates the in-memory state to match.
     pub(super) fn commit(&mut self, outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
         self.db.write(outcome.batch)?;
         let mut scan_starts = self.db.scan_starts.lock();

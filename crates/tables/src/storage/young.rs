@@ -1,13 +1,14 @@
 //! [`Young`], the committed bundles whose pending terminals have no owed rows yet.
 //!
 //! Most pushes are acknowledged within a second, so their owed rows would be written only to be deleted. Instead, the
-//! newest bundles stay in memory, with an index by terminal. Apply *files* a bundle after two seconds: it writes the
-//! rows of whoever is still pending.
+//! newest bundles are *young*: they stay in memory, with an index by terminal. Apply *files* a bundle after about two
+//! seconds: it writes owed rows for the terminals that are still pending.
 //!
-//! The index catches up only when it is queried, so a push that settles or is filed before that never enters it. One query
-//! may therefore have to index all young bundles.
+//! New bundles are added to the index only when it is queried, so a push that settles or is filed before that never
+//! enters it. One query may therefore have to index all young bundles.
 //!
-//! The tables name the oldest young bundle, so all members agree on which are young, also after a restart (I8).
+//! The tables store the first id of the oldest young bundle, so all members agree on which are young, also after a
+//! restart (I8).
 
 use std::{
     collections::{VecDeque, hash_map::Entry},
@@ -29,12 +30,12 @@ use super::{
 /// All push ids, for queries without a range.
 pub(crate) const ALL_IDS: RangeInclusive<PushId> = PushId(0)..=PushId(u64::MAX);
 
-/// The young bundles, and who is pending in them.
+/// The committed bundles that have no owed rows yet, with an index of their pending pushes by terminal.
 #[derive(Debug, Default)]
 pub(crate) struct Young {
-    /// In ascending order, each with its last id.
+    /// The bundles in ascending order, each with its last push id.
     bundles: VecDeque<(PushId, Arc<Bundle>)>,
-    /// The index, and the last id that it covers.
+    /// The index of pending pushes by terminal, and the last push id that it covers.
     pending: Mutex<(PendingIndex, PushId)>,
 }
 
@@ -42,12 +43,12 @@ pub(crate) struct Young {
 #[derive(Debug, Default)]
 pub(super) struct PendingIndex(foldhash::HashMap<(TerminalNo, bool), VecDeque<PushId>>);
 
-/// What a slice has done to the young bundles.
+/// A transaction's changes to the young bundles, which are those without owed rows.
 #[derive(Debug, Default)]
 pub(super) struct YoungChanges {
-    /// New and changed bundles that are still young, in ascending order.
+    /// The bundles that the transaction has loaded or created and that are still young, in ascending order.
     pub(super) bundles: Vec<Arc<Bundle>>,
-    /// The bundles up to this id are filed.
+    /// The bundles up to this push id have their owed rows, and are no longer young.
     pub(super) filed: PushId,
 }
 
@@ -67,7 +68,7 @@ impl Young {
         self.bundles.len()
     }
 
-    /// Returns a bundle by its position, from the oldest.
+    /// Returns the bundle at index `at`, where 0 is the oldest.
     pub(super) fn get(&self, at: usize) -> Option<&Arc<Bundle>> {
         self.bundles.get(at).map(|(_, bundle)| bundle)
     }
@@ -77,7 +78,8 @@ impl Young {
         self.get(self.position(id)).filter(|bundle| bundle.covers(id))
     }
 
-    /// Returns the pushes of one priority that a terminal is owed, in ascending order.
+    /// Returns the pushes in young bundles that a terminal is owed, with this priority and within `ids`, in ascending
+    /// order.
     pub(crate) fn owed(
         &self,
         no: TerminalNo,
@@ -87,12 +89,13 @@ impl Young {
         self.pending_ids(no, urgent, ids).filter_map(move |id| Some((id, self.covering(id)?.owed(id, no)?)))
     }
 
-    /// Returns the ids of all pushes that a terminal is owed, urgent ones first.
+    /// Returns the ids of all pushes in young bundles that a terminal is owed, urgent ones first.
     pub(crate) fn owed_ids(&self, no: TerminalNo) -> impl Iterator<Item = PushId> {
         self.pending_ids(no, true, ALL_IDS).chain(self.pending_ids(no, false, ALL_IDS))
     }
 
-    /// Holds no lock between two items, so the caller may run other queries meanwhile.
+    /// Returns the ids within `ids` of a terminal's pending pushes of one priority, in ascending order. The iterator
+    /// holds no lock between items, so the caller may run other queries meanwhile.
     fn pending_ids(
         &self,
         no: TerminalNo,
@@ -148,7 +151,7 @@ impl Young {
 }
 
 impl PendingIndex {
-    /// Adds targets, whose pushes must be later than all that were added before.
+    /// Adds pending pushes to the index. Their ids must ascend, and be higher than all that were added before.
     pub(super) fn extend(&mut self, keys: impl Iterator<Item = OwedKey>) {
         keys.for_each(|key| self.0.entry((key.no, key.is_ordinary)).or_default().push_back(key.push));
     }

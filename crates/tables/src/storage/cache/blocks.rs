@@ -13,7 +13,7 @@ use crate::storage::blocks::BlockSets;
 /// Decoded blocks by push and block number.
 #[derive(Debug)]
 pub(crate) struct BlockCache {
-    /// Has no limit on its entries: `insert` evicts by `len`.
+    /// The number of entries is unbounded, because `insert` evicts by their size in bytes.
     blocks: LruCache<(PushId, u16), Slot, RandomState>,
     /// Bytes of all cached blocks.
     len: usize,
@@ -41,8 +41,8 @@ impl BlockCache {
         self.blocks.contains(&(push, block))
     }
 
-    /// Removes a block, so that the caller can change it without a copy. Until the block is inserted again, readers load
-    /// it from the database.
+    /// Removes a block, so that the caller can change it without a copy. Until the block is inserted again, readers
+    /// load it from the database.
     pub(crate) fn take(&mut self, push: PushId, block: u16) -> Option<Arc<BlockSets>> {
         let slot = self.blocks.pop(&(push, block))?;
         self.len -= slot.len;

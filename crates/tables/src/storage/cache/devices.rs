@@ -1,4 +1,5 @@
-//! Caches the terminals of the aliases that bundles have named. Reading them takes a scan of the database.
+//! Caches the terminals of each alias that a push in a bundle was addressed to, because reading them takes a scan of
+//! the database.
 
 use std::hash::{Hash, Hasher};
 
@@ -6,9 +7,10 @@ use cluster_proto::{AppId, TerminalSet, rows::InlineText};
 use foldhash::fast::RandomState;
 use indexmap::{Equivalent, IndexMap};
 
-/// They take about 25 MiB if users have up to three devices, and at most 120. At the limit, a new alias replaces another.
+/// The most cached aliases. They take about 25 MiB if users have up to three devices, and at most 120 MiB. At the
+/// limit, a new alias replaces another.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 8 } else { 229_376 };
-/// An alias with more terminals or bytes is not cached.
+/// An alias is not cached if it has more terminals than this, or is longer than `ALIAS_LEN_MAX` bytes.
 const DEVICES_MAX: u64 = 6;
 const ALIAS_LEN_MAX: usize = 96;
 
@@ -51,7 +53,7 @@ impl Devices {
         self.by_alias.insert((app, alias.into()), terminals.clone());
     }
 
-    /// Must be called when a terminal gets or loses the alias.
+    /// Invalidates an alias. Must be called when a terminal gets or loses it.
     pub(crate) fn forget(&mut self, app: AppId, alias: &str) {
         self.by_alias.swap_remove(&Name(app, alias));
     }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-/// Covers some seconds of the heaviest load, and takes 256 KiB.
+/// The number of digests that are kept. They cover some seconds of the heaviest load, and take 256 KiB.
 const LEN_MAX: usize = 16 * 1024;
 
 /// One digest for each recent entry, regardless of how many entries were applied together.

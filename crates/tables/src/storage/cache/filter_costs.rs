@@ -1,7 +1,7 @@
 //! Estimates how many rows a push to a topic writes, so that the proposer can limit such pushes in one log entry.
 //!
-//! Apply notes the filters with many subscribers when it changes or reads them, and a new leader reads all of them in steps.
-//! The estimates decide only how commands are divided among entries.
+//! Apply updates the estimate of a filter with many subscribers when it changes or reads the filter, and a new leader
+//! loads all estimates in steps. They decide only how commands are divided among entries.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,20 @@ use crate::storage::{
     value::decode_filter,
 };
 
-/// A filter with at most this many subscribers is not noted.
+/// A filter with at most this many subscribers gets no estimate.
 const FEW: u64 = 8;
-/// Many subscribers of a block share its sets, which cost as much as this many rows.
+/// The highest cost of a filter's subscribers in one block, in rows. Many subscribers cost no more, because a push
+/// stores them in the block's bitmaps.
 const ROWS_PER_BLOCK_MAX: u64 = 64;
-/// At this many filters, an app's estimates start afresh.
+/// When an app has estimates for this many filters, all of them are discarded.
 const FILTERS_PER_APP_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct FilterCosts(RwLock<BTreeMap<AppId, FilterTree<u64>>>);
 
 impl FilterCosts {
-    /// Notes the filters from the key `from` on, for about `rows` rows. Returns the key at which to continue.
+    /// Loads the estimates of the filters from the key `from` on, reading about `rows` rows. Returns the key at which
+    /// to continue, or `None` at the end.
     pub(crate) fn load(
         &self,
         tables: &impl Read,
@@ -41,7 +43,7 @@ impl FilterCosts {
             let (app, filter) = keys::app_of(key)
                 .zip(keys::filter_in(key))
                 .ok_or_else(|| StoreError::damaged("filter key", key))?;
-            // The blocks of a broad filter are added up in one step.
+            // Do not stop within a filter that has a cost, because its blocks must be added up in one call.
             if rows == 0 && !costs.contains_key(&(app, filter.to_owned())) {
                 rest = Some(Key::from(key));
                 return Ok(false);
@@ -71,14 +73,15 @@ impl FilterCosts {
         rows
     }
 
-    /// Notes a new subscriber, which is number `in_block` of its block.
+    /// Adds a new subscriber to a filter's estimate. `in_block` counts the filter's subscribers in the same block,
+    /// including the new one.
     pub(crate) fn subscribed(&self, app: AppId, filter: &str, in_block: u64) {
         if (FEW + 1..=ROWS_PER_BLOCK_MAX).contains(&in_block) {
             self.change(app, filter, |rows| *rows += if in_block == FEW + 1 { in_block } else { 1 });
         }
     }
 
-    /// Notes all subscribers of a filter.
+    /// Recomputes a filter's estimate from all its subscribers.
     pub(crate) fn set(&self, app: AppId, filter: &str, subscribers: &TerminalSet) {
         if subscribers.len() > FEW {
             let all = subscribers.bitmap();

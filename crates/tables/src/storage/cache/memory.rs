@@ -18,9 +18,10 @@ use crate::storage::{
     keys::{self, Key},
 };
 
-/// The counts of owed small pushes are cached in pages of consecutive terminal numbers.
+/// The number of consecutive terminals whose counts of owed small pushes are cached in one page.
 const PAGE_LEN: u32 = 1_024;
-/// Enough for 16 million terminals, in 64 MiB. At the limit the cache is cleared, and counts are read again on demand.
+/// The most cached pages of owed counts: enough for 16 million terminals, in 64 MiB. At the limit the cache is cleared,
+/// and counts are read again on demand.
 const PAGES_MAX: usize = 16 * 1_024;
 const UNCOUNTED: u32 = u32::MAX;
 
@@ -38,7 +39,7 @@ pub(crate) struct Subscribers {
     pub(crate) no_local: TerminalSet,
 }
 
-/// Apply's caches. Queries read only those that are marked as shared.
+/// Apply's caches. Queries read only `devices` and `filter_costs`.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     /// All wildcard filters that have a subscriber.
@@ -85,7 +86,8 @@ impl Memory {
         page[(no.0 % PAGE_LEN) as usize] = count;
     }
 
-    /// Adjusts a terminal's count after its owed rows changed, and returns it, if the count is cached.
+    /// Adds `by` to a terminal's cached count of owed small pushes, and returns the new count. Returns `None` if the
+    /// count is not cached.
     pub(crate) fn change_owed(&mut self, no: TerminalNo, by: i32) -> Option<u32> {
         let count = self.owed.get_mut(&(no.0 / PAGE_LEN)).map(|page| &mut page[(no.0 % PAGE_LEN) as usize]);
         let count = count.filter(|count| **count != UNCOUNTED)?;

@@ -1,13 +1,13 @@
-//! Caches the numbers of the registered terminals that bundles have named.
+//! Caches the number of each registered terminal whose id a push in a bundle was addressed to.
 //!
 //! The row cache has them too, but a lookup there misses the processor's cache several times.
 
 use cluster_proto::{AppId, TerminalId, TerminalNo};
 
-/// They fill a hash table of 4 MiB. At the limit the cache is cleared.
+/// The most cached terminals, which fill a hash table of 4 MiB. At the limit the cache is cleared.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 56 } else { 114_688 };
 
-/// Of an id that several apps use, only the last terminal is cached.
+/// The app and number of terminals, by id. If several apps use the same id, only the terminal added last is cached.
 #[derive(Debug, Default)]
 pub(crate) struct Numbers(foldhash::HashMap<TerminalId, (AppId, TerminalNo)>);
 
@@ -25,7 +25,8 @@ impl Numbers {
         self.0.insert(id.clone(), (app, no));
     }
 
-    /// Must be called when a terminal is deleted. Until then, a registered terminal keeps its number.
+    /// Invalidates an id. Must be called when a terminal is deleted; until then, a registered terminal keeps its
+    /// number.
     pub(crate) fn forget(&mut self, id: &TerminalId) {
         self.0.remove(id);
     }

@@ -4,10 +4,10 @@ use roaring::RoaringBitmap;
 
 use crate::storage::keys::Key;
 
-/// They take at most 32 MiB. At the limit the cache is cleared.
+/// The most cached blocks, which take at most 32 MiB. At the limit the cache is cleared.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 4 } else { 4_096 };
 
-/// The committed rows, by their keys. A row that does not exist is an empty set.
+/// The committed rows of the opt-out indexes, by key. A row that does not exist is cached as an empty set.
 #[derive(Debug, Default)]
 pub(crate) struct OptOuts(foldhash::HashMap<Key, RoaringBitmap>);
 
@@ -24,7 +24,7 @@ impl OptOuts {
         self.0.insert(key, terminals);
     }
 
-    /// Must be called for every such row that is written or deleted.
+    /// Invalidates a row. Must be called for every row of an opt-out index that is written or deleted.
     pub(in crate::storage) fn forget(&mut self, key: &Key) {
         self.0.remove(key);
     }

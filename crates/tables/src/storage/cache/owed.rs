@@ -16,21 +16,22 @@ use crate::storage::{
     options::OWED_PREFIX_LEN,
 };
 
-/// The maximum number of cached rows for one terminal or block: one page of a pull. More rows are read from the
-/// database.
+/// The maximum number of cached rows for one terminal or block: one page of a pull. If it has more, all its rows are
+/// read from the database.
 const OF_ONE_MAX: usize = OWED_PER_PULL_MAX;
 
-/// The approximate size limit in bytes, enough for 100,000 terminals that are owed 25 pushes each. A shard that
-/// reaches its part of the limit is cleared.
+/// The approximate size limit in bytes, enough for 100,000 terminals that are owed 25 pushes each. Each of the `SHARDS`
+/// hash maps is cleared when it reaches its part of the limit.
 const LEN_MAX: usize = 64 * 1024 * 1024;
 
-/// One for each value of a prefix's last byte. Growing or clearing a single table of this size would stall the leader.
+/// The number of hash maps into which the cache is split, one for each value of a prefix's last byte. Growing or
+/// clearing a single large map would stall the leader.
 const SHARDS: usize = 256;
 
 /// The overhead of one cache entry in bytes, without its rows.
 const ENTRY_LEN: usize = 64;
 
-/// The length of a row's key after the prefix: the lot byte and the push id.
+/// The length of a row's key after the prefix: one byte for the priority and kind of push, and the push id.
 const SUFFIX_LEN: usize = 9;
 
 /// Committed owed rows by key prefix.
@@ -46,7 +47,8 @@ struct Shard {
 #[derive(Clone, Debug)]
 pub(crate) enum CachedPrefix {
     Rows(CachedRows),
-    /// The prefix has too many rows to cache, or too many deleted ones to pass over. This is recorded so that the attempt is not repeated.
+    /// The prefix has too many rows to cache, or too many deleted rows to skip. This is recorded so that the attempt is
+    /// not repeated.
     Many,
 }
 

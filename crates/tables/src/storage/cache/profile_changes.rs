@@ -1,4 +1,5 @@
-//! Remembers whose profiles changed last, so that a reader need not check all terminals again. Apply never reads this.
+//! Remembers the terminals whose profiles changed recently, so that the leader's check for quiet hours need not read
+//! all terminals again. Apply never reads this.
 
 use std::collections::VecDeque;
 
@@ -26,13 +27,14 @@ impl ProfileChanges {
         self.count += 1;
     }
 
-    /// Notes a change that may concern any terminal, so that every reader starts anew.
+    /// Records a change that may concern any terminal, so that `after` returns `None` for every earlier count.
     pub(crate) fn add_all(&mut self) {
         self.recent.clear();
         self.count += 1;
     }
 
-    /// Returns the terminals of all changes after the first `count`, or `None` if some are forgotten.
+    /// Returns the terminals whose profiles have changed since the number of changes was `count`, or `None` if not all
+    /// of them are known.
     pub(crate) fn after(&self, count: u64) -> Option<TerminalSet> {
         let len = usize::try_from(self.count.checked_sub(count)?).ok()?;
         Some(self.recent.range(self.recent.len().checked_sub(len)?..).copied().collect())

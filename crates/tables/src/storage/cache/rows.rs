@@ -28,7 +28,7 @@ pub(crate) struct RowCache {
 }
 
 impl RowCache {
-    /// Returns a row of the young generation.
+    /// Returns a row if it is in the young generation.
     pub(crate) fn recent(&self, key: &Key) -> Option<&Known> {
         self.young.get(key)
     }

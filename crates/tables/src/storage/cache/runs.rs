@@ -6,7 +6,8 @@
 //! count is 0.
 //!
 //! A count of 0 stays valid, because no terminal becomes pending again and new pushes sort after all runs. Other counts
-//! are valid until one of the sets changes. Only a late audience can add a row inside a run, which is then removed.
+//! are valid until one of the sets changes. Only a late audience (one that is resolved after the push was accepted) can
+//! add a row inside a run, and that run is then removed.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -32,7 +33,8 @@ pub(crate) struct Runs {
 #[derive(Debug)]
 pub(crate) struct Run {
     end: Key,
-    /// The counts of all terminals, as one bitmap per binary digit, least significant first.
+    /// How many of the run's pushes each terminal is pending for, as one bitmap per binary digit, least significant
+    /// first.
     digits: Vec<RoaringBitmap>,
     is_current: bool,
 }
@@ -90,7 +92,8 @@ impl Runs {
         }
     }
 
-    /// Removes the runs that these new blocks of pushes fall into. Only a push with a plan can have a late audience.
+    /// Removes the runs whose key range contains the owed row of one of these newly stored blocks. Only pushes with a
+    /// plan are checked, because no other push can get its audience after it was accepted.
     pub(crate) fn added(&mut self, blocks: &[(PushId, u16)]) {
         for (push, block) in blocks {
             for row in [true, false].map(|urgent| keys::block_planned(urgent, *block, *push)) {

@@ -57,7 +57,8 @@ pub(crate) fn revocations_version() -> Key {
     Builder::new(tag::REVOCATIONS_VERSION).done()
 }
 
-/// (shelf, ordinal) → an audit record of an app, or of the cluster for `None`. The ordinals of a shelf are consecutive.
+/// (shelf, ordinal) → an audit record of an app, or of the cluster for `None`. A shelf is a section of the audit log,
+/// and its ordinals are consecutive.
 pub(crate) fn audit(app: Option<AppId>, shelf: Shelf, ordinal: u64) -> Key {
     let owner = app.map_or_else(|| Builder::new(tag::AUDIT), |app| Builder::new(tag::APP_AUDIT).u32(app.0));
     owner.u8(shelf as u8).u64(ordinal).done()
@@ -68,13 +69,13 @@ pub(crate) fn audit_of(app: AppId) -> Key {
     Builder::new(tag::APP_AUDIT).u32(app.0).done()
 }
 
-/// shelf → how many records were ever written to the shelf.
+/// shelf → how many records were ever written to this section of an app's audit log, or of the cluster's for `None`.
 pub(crate) fn audit_count(app: Option<AppId>, shelf: Shelf) -> Key {
     let owner = app.map_or_else(|| Builder::new(tag::AUDIT_COUNT), |app| Builder(audit_counts()).u32(app.0));
     owner.u8(shelf as u8).done()
 }
 
-/// The prefix of the record counts of all apps.
+/// The prefix of the audit record counts of all apps.
 pub(crate) fn audit_counts() -> Key {
     Builder::new(tag::APP_AUDIT_COUNT).done()
 }

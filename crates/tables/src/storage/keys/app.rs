@@ -59,7 +59,7 @@ pub(crate) fn dropping_apps() -> Key {
     Builder::new(tag::DROPS_DENIED).done()
 }
 
-/// app: present if the app's publishers wait for a full backlog.
+/// app: present if the app's publishers are made to wait when a backlog is full.
 pub(crate) fn waits_when_full(app: AppId) -> Key {
     Builder::new(tag::WAITS_WHEN_FULL).u32(app.0).done()
 }

@@ -17,7 +17,7 @@ pub(crate) fn opt_out(app: AppId, name: &OptOut) -> Key {
     opt_out_in(opt_outs(app), name)
 }
 
-/// Appends a terminal id or alias to the prefix of a list.
+/// Appends a terminal id or alias to the prefix of an opt-out list.
 pub(crate) fn opt_out_in(list: Key, name: &OptOut) -> Key {
     match name {
         OptOut::Terminal(id) => Builder(list).u8(TERMINAL).tail(id.as_str()),
@@ -56,7 +56,7 @@ pub(crate) fn opted_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::OPTED_OUT).u32(app.0).u16(block).done()
 }
 
-/// (app, composed alias, number): the terminal has this alias in a spelling that is neither composed nor decomposed.
+/// (app, alias in Unicode NFC, terminal): the terminal has this alias in a spelling that is neither NFC nor NFD.
 pub(crate) fn mixed_alias(app: AppId, composed: &str, no: TerminalNo) -> Key {
     Builder(mixed_aliases(app, composed)).u32(no.0).done()
 }
@@ -66,8 +66,8 @@ pub(crate) fn mixed_aliases(app: AppId, composed: &str) -> Key {
     Builder::new(tag::MIXED_ALIAS).u32(app.0).text(composed).done()
 }
 
-/// (app, composed alias, spelling): the opt-out list has this mixed spelling. An empty `spelling` gives the prefix of
-/// all spellings.
+/// (app, alias in Unicode NFC, spelling): the opt-out list has the alias in this spelling, which is neither NFC nor
+/// NFD. An empty `spelling` gives the prefix of all spellings.
 pub(crate) fn mixed_opt_out(app: AppId, composed: &str, spelling: &str) -> Key {
     Builder(mixed_opt_outs(app)).text(composed).tail(spelling)
 }

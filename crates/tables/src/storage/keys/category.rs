@@ -1,4 +1,4 @@
-//! Keys for the categories of pushes, and for opt-outs by category. Aliases are in their composed spelling.
+//! Keys for the categories of pushes, and for opt-outs by category. Aliases are in Unicode NFC.
 
 use cluster_proto::{AppId, PushId, TerminalNo, audience::OptOut};
 
@@ -24,32 +24,33 @@ pub(crate) fn push_category(push: PushId) -> Key {
     Builder::new(tag::CATEGORY).u8(PUSH).u64(push.0).done()
 }
 
-/// app → the number of its categories that have opt-outs, unless that is 0. Also the prefix of all keys below.
+/// app → the number of its categories that have opt-outs, unless that is 0. Also the prefix of all the app's keys for
+/// opt-outs by category.
 pub(crate) fn categories(app: AppId) -> Key {
     Builder::new(tag::CATEGORY).u8(APP).u32(app.0).done()
 }
 
-/// (app, category) → the length of its list, unless that is 0. An empty `category` gives the prefix.
+/// (app, category) → the length of the category's opt-out list, unless that is 0. An empty `category` gives the prefix.
 pub(crate) fn category_list_len(app: AppId, category: &str) -> Key {
     Builder(categories(app)).u8(LENGTH).tail(category)
 }
 
-/// The prefix of (app, category, terminal id or alias): an entry of the category's list.
+/// The prefix of a category's opt-out list, whose keys are (app, category, terminal id or alias).
 pub(crate) fn category_list(app: AppId, category: &str) -> Key {
     Builder(categories(app)).u8(LIST).text(category).done()
 }
 
-/// (app, terminal id or alias) → the categories whose lists have it.
+/// (app, terminal id or alias) → the categories whose opt-out lists have this id or alias.
 pub(crate) fn categories_of_name(app: AppId, name: &OptOut) -> Key {
     opt_out_in(Builder(categories(app)).u8(BY_NAME).done(), name)
 }
 
-/// (app, terminal) → the categories whose lists have its id or alias.
+/// (app, terminal) → the categories whose opt-out lists have the terminal's id or alias.
 pub(crate) fn categories_of_terminal(app: AppId, no: TerminalNo) -> Key {
     Builder(categories(app)).u8(BY_TERMINAL).u32(no.0).done()
 }
 
-/// (app, category, block) → the registered terminals that the category's list matches.
+/// (app, category, block) → the registered terminals that the category's opt-out list matches.
 pub(crate) fn out_of_category(app: AppId, category: &str, block: u16) -> Key {
     Builder(categories(app)).u8(INDEX).text(category).u16(block).done()
 }

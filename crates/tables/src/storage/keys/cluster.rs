@@ -29,12 +29,12 @@ pub(crate) fn setting_reports() -> Key {
     Builder::new(tag::SHARED_SETTINGS).u8(1).done()
 }
 
-/// The public certificate, and the state of its orders.
+/// The certificate obtained through ACME, and the state of its ACME orders.
 pub(crate) fn acme() -> Key {
     Builder::new(tag::CERTIFICATES).u8(0).done()
 }
 
-/// The hosts that an operator has given to a node.
+/// node → the DNS names and IP addresses that an operator has given to it.
 pub(crate) fn node_hosts(node: NodeId) -> Key {
     Builder::new(tag::CERTIFICATES).u8(1).u64(node.0).done()
 }
@@ -94,7 +94,7 @@ pub(crate) fn edges() -> Key {
     Builder::new(tag::EDGE).done()
 }
 
-/// edge → the refused messages of its bundles.
+/// edge → the refused messages in its recent bundle commands. Written only below level 9.
 pub(crate) fn refused_in_bundles(edge: NodeId) -> Key {
     Builder::new(tag::REFUSED_IN_BUNDLES).u64(edge.0).done()
 }
@@ -104,17 +104,17 @@ pub(crate) fn refusals_of(edge: NodeId, lane: u8) -> Key {
     Builder::new(tag::REFUSALS).u64(edge.0).u8(lane).done()
 }
 
-/// (edge, lane, span of sequence numbers) → the refusals among them.
+/// (edge, lane, sequence number / 1,024) → the refused commands among these sequence numbers, with the reasons.
 pub(crate) fn refusals(edge: NodeId, lane: u8, seq: u64) -> Key {
     Builder(refusals_of(edge, lane)).u64(seq / 1_024).done()
 }
 
-/// edge → how far its next bundle is applied.
+/// edge → how far its next bundle command is applied, while only some parts of that command are.
 pub(crate) fn bundle_progress(edge: NodeId) -> Key {
     Builder::new(tag::BUNDLE_PROGRESS).u64(edge.0).done()
 }
 
-/// (edge, lane) → the sequence numbers of refused commands.
+/// (edge, lane) → the sequence numbers of recently refused commands. Written only below level 9.
 pub(crate) fn edge_refused(edge: NodeId, lane: u8) -> Key {
     Builder::new(tag::EDGE_REFUSED).u64(edge.0).u8(lane).done()
 }
@@ -149,7 +149,7 @@ pub(crate) fn stored_backup() -> Key {
     Builder::new(tag::STORED_BACKUP).done()
 }
 
-/// kind of settings → the count of commands at its last change.
+/// kind of settings → the number of the command that last changed them.
 pub(crate) fn settings_revision(settings: &str) -> Key {
     Builder::new(tag::SETTINGS_REVISION).tail(settings)
 }

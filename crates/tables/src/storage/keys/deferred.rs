@@ -1,10 +1,11 @@
-//! Keys for deferred work, and for what makes its cut-offs take effect at once.
+//! Keys for deferred work, and for the rows that make a *cut-off* take effect before its work is done. A cut-off
+//! settles the pushes that terminals are owed, for example at a sign-out or deletion.
 
 use cluster_proto::{AppId, PushId, TerminalNo, rows::QueueId};
 
 use super::{Builder, Key, tag};
 
-/// → what all queues share.
+/// The state that all queues of deferred work share. Absent if there is no such work.
 pub(crate) fn deferred() -> Key {
     Builder::new(tag::DEFERRED).u8(0).done()
 }
@@ -14,7 +15,7 @@ pub(crate) fn work_queues() -> Key {
     Builder::new(tag::DEFERRED).u8(1).done()
 }
 
-/// queue → its bounds and its cursor.
+/// queue of deferred work → the range of its items' ordinals, and the key at which its first items continue.
 pub(crate) fn work_queue(queue: QueueId) -> Key {
     with_queue(Builder(work_queues()), queue).done()
 }
@@ -41,32 +42,34 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
     key.u32(app).u8(kind)
 }
 
-/// terminal → how many of its cut-offs are unsettled.
+/// terminal → how many deferred cut-offs, such as sign-outs, have yet to settle the pushes that it is owed.
 pub(crate) fn cut_off(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(0).u32(no.0).done()
 }
 
-/// (app, block) → the terminals that have an unsettled sign-out.
+/// (app, block) → the terminals with a deferred sign-out that has yet to settle their pushes.
 pub(crate) fn signing_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(1).u32(app.0).u16(block).done()
 }
 
-/// (app, block) → the terminals that were connected at an unsettled deletion or end of their session.
+/// (app, block) → the terminals that were connected when they were deleted or their session ended, until the deferred
+/// work has settled their pushes.
 pub(crate) fn open_endings(app: AppId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(6).u32(app.0).u16(block).done()
 }
 
-/// terminal → how many pushes its last sign-out has taken, if that was deferred.
+/// terminal → how many pushes its last sign-out has settled so far, if that sign-out was deferred.
 pub(crate) fn taken_in_steps(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(2).u32(no.0).done()
 }
 
-/// push → the command that stored its late audience, if any work was deferred then.
+/// push → the number of the command that stored its audience, if the audience was resolved after the push was accepted
+/// and any work was deferred at that time.
 pub(crate) fn frozen_at(push: PushId) -> Key {
     Builder::new(tag::CUT_OFF).u8(3).u64(push.0).done()
 }
 
-/// (push, block) → the terminals whose owed rows for the push are yet to be deleted.
+/// (push, block) → the settled terminals whose owed rows for the push are yet to be deleted.
 pub(crate) fn stale_owed(push: PushId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(4).u64(push.0).u16(block).done()
 }
@@ -76,7 +79,7 @@ pub(crate) fn remnant_cursor(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(5).u32(no.0).done()
 }
 
-/// (app, time, index of the entry before, is sign-out) → the terminals whose users left in an entry.
+/// (app, time, index of the previous log entry, is sign-out) → the terminals whose users left in one entry.
 pub(crate) fn recent_departures(app: AppId, at_ms: u64, index: u64, is_sign_out: bool) -> Key {
     Builder(recent_departures_of(app)).u64(at_ms).u64(index).u8(is_sign_out.into()).done()
 }

@@ -9,7 +9,7 @@ pub(crate) fn has_enough() -> Key {
     Builder::new(tag::ENOUGH).done()
 }
 
-/// push → the receipt that is enough.
+/// push → its option `enough`: what one of a user's terminals must report, so that the others no longer need the push.
 pub(crate) fn enough(push: PushId) -> Key {
     Builder(has_enough()).u64(push.0).done()
 }
@@ -24,7 +24,8 @@ pub(crate) fn taken_back_of(push: PushId) -> Key {
     Builder(all_taken_back()).u64(push.0).done()
 }
 
-/// (push, state) → the pending terminals that get this state unless they have the push already.
+/// (push, state) → the pending terminals to which delivery has been stopped. They will settle in this state, unless
+/// they have received the push already.
 pub(crate) fn taken_back(push: PushId, state: State) -> Key {
     Builder(taken_back_of(push)).u8(state.code()).done()
 }
@@ -34,7 +35,8 @@ pub(crate) fn dismissals() -> Key {
     Builder::new(tag::DISMISSAL).done()
 }
 
-/// (position among the recalls, push) → the terminals to notify.
+/// (command number, push) → the terminals to notify that they should stop showing the push. The number orders these
+/// notices among the recalls.
 pub(crate) fn dismissal(position: u64, push: PushId) -> Key {
     Builder(dismissals()).u64(position).u64(push.0).done()
 }
@@ -44,8 +46,8 @@ pub(crate) fn dismissed_for(app: AppId, key: &str, no: TerminalNo) -> Key {
     Builder::new(tag::DISMISSED).u32(app.0).text(key).u32(no.0).done()
 }
 
-/// (app, collapse key, terminal, push): the push was dismissed for the terminal. Laid out like the collapse index, but
-/// the bits of the id are inverted, so that the newest push comes first.
+/// (app, collapse key, terminal, push): the terminal should stop showing the push. The bits of the push id are
+/// inverted, so that the newest push comes first.
 pub(crate) fn dismissed(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
     Builder(dismissed_for(app, key, no)).u64(!push.0).done()
 }

@@ -55,7 +55,7 @@ pub(crate) fn terminal_open_at(key: &[u8]) -> Option<(AppId, TerminalId)> {
     Some((AppId(u32::from_be_bytes(*app)), TerminalId::new(std::str::from_utf8(id).ok()?).ok()?))
 }
 
-/// (edge, incarnation) → the last connection of a lost edge whose disconnect event has been written.
+/// (edge, incarnation) → the last terminal of this dead incarnation whose disconnect event has been written, if any.
 pub(crate) fn lost_life(edge: NodeId, life: Incarnation) -> Key {
     Builder::new(tag::LOST_LIFE).u64(edge.0).u64(life.0).done()
 }

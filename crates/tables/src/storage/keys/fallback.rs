@@ -19,13 +19,13 @@ pub(crate) fn deadlines() -> Key {
     Builder::new(tag::FALLBACK_DEADLINE).done()
 }
 
-/// (time, push, ordinal) → the deadline.
+/// (time, push, ordinal) → a fallback deadline of the push that is due at that time.
 pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
     Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
 }
 
-/// (time, push or wave, next [`fallback_key`]) → the terminals of a release that has more fallbacks to supersede. It is
-/// queued among the [`deadline`] keys, which are shorter.
+/// (time, push or wave, next [`fallback_key`]) → the terminals of a release whose search for older fallbacks with the
+/// same collapse key is unfinished. It is queued among the [`deadline`] keys, which are shorter.
 pub(crate) fn supersede_search(released_ms: u64, push: PushId, from: &[u8]) -> Key {
     let mut key = Builder(deadlines()).u64(released_ms).u64(push.0).done();
     key.extend(from);
@@ -45,7 +45,8 @@ pub(crate) fn deadline_push_of(key: &[u8]) -> Option<PushId> {
     key.get(9..)?.first_chunk().map(|bytes| PushId(u64::from_be_bytes(*bytes)))
 }
 
-/// When delivery last began again after a restore or a loss, in log time.
+/// The log time at which fallback deadlines last restarted, after a restore or lost entries. `u64::MAX` requests a
+/// restart at the next entry that has a time.
 pub(crate) fn deadlines_restarted() -> Key {
     Builder::new(tag::DEADLINES_RESTARTED).done()
 }
@@ -65,12 +66,13 @@ pub(crate) fn batch_of(key: &[u8]) -> Option<u64> {
     key.last_chunk().copied().map(u64::from_be_bytes)
 }
 
-/// app → the number of its next batch.
+/// app → the number of its next batch of handed-over terminals.
 pub(crate) fn next_hand_over(app: AppId) -> Key {
     Builder::new(tag::HAND_OVER_COUNT).u32(app.0).done()
 }
 
-/// (app, collapse key, terminal, push): the push has an open deadline. Laid out like the collapse index.
+/// (app, collapse key, terminal, push): the push has a fallback deadline that is still to be processed. Laid out like a
+/// `collapse_key` key.
 pub(crate) fn fallback_key(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
     Builder::new(tag::FALLBACK_KEY).u32(app.0).text(key).u32(no.0).u64(push.0).done()
 }
@@ -81,7 +83,7 @@ pub(crate) fn fallback_key_beside(other: &[u8], no: TerminalNo, push: PushId) ->
     Builder(Key::from(&other[..prefix_len])).u32(no.0).u64(push.0).done()
 }
 
-/// terminal → the count of commands when its last user left.
+/// terminal → the number of the command at which its last user left.
 pub(crate) fn user_left(no: TerminalNo) -> Key {
     Builder::new(tag::USER_LEFT).u32(no.0).done()
 }
@@ -151,12 +153,13 @@ pub(crate) fn fallback_per_user(push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(7).u64(push.0).done()
 }
 
-/// (push, ordinal) → some of the users that it names.
+/// (push, ordinal) → the next part of the list of users that a push with a fallback per user names.
 pub(crate) fn named_users(push: PushId, ordinal: u32) -> Key {
     Builder(fallback_per_user(push)).u32(ordinal).done()
 }
 
-/// (app, collapse key, hash or bucket, push) → the hashes of users whom a push with this key names.
+/// (app, collapse key, row, push) → the hashes of users whom a push with a fallback per user names. `row` is one user's
+/// hash or, if the push names many users, the number of a bucket of hashes.
 pub(crate) fn keyed_name(app: AppId, key: &str, row: u64, push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(8).u32(app.0).text(key).u64(row).u64(push.0).done()
 }

@@ -1,4 +1,4 @@
-//! Keys for pushes with translations or a local time, and for the members of their waves.
+//! Keys for pushes with translations or a local time, and for the terminals in their waves.
 
 use cluster_proto::{PushId, TerminalNo};
 
@@ -9,22 +9,23 @@ pub(crate) fn translation(push: PushId, text: u8) -> Key {
     Builder::new(tag::TRANSLATION).u64(push.0).u8(text).done()
 }
 
-/// push → its languages and local time. Also the prefix of the keys up to [`stage_cursor`].
+/// push → its languages and local time. Also the prefix of the push's other keys with this tag, such as
+/// [`stage_cursor`].
 pub(crate) fn localized(push: PushId) -> Key {
     Builder::new(tag::LOCALIZED).u64(push.0).done()
 }
 
-/// push → when each group of zones gets its next wave.
+/// push → when each group of time zones gets its next wave.
 pub(crate) fn zone_pace(push: PushId) -> Key {
     Builder(localized(push)).u8(0).done()
 }
 
-/// (push, block) → the members of all its waves.
+/// (push, block) → the terminals in all of the push's waves so far.
 pub(crate) fn released_members(push: PushId, block: u16) -> Key {
     Builder(localized(push)).u8(1).u16(block).done()
 }
 
-/// (push, wave) → the wave's highest member in each block.
+/// (push, wave) → the wave's highest terminal number in each block.
 pub(crate) fn last_members(push: PushId, wave: PushId) -> Key {
     Builder(localized(push)).u8(2).u64(wave.0).done()
 }
@@ -39,7 +40,8 @@ pub(crate) fn variant_members(push: PushId, variant: u8) -> Key {
     Builder(localized(push)).u8(4).u8(variant).done()
 }
 
-/// (push, block) → the persons for whom caps have counted the push. Returns the prefix, without the block.
+/// (push, block) → the users, and terminals without a user, for whom frequency caps have counted the push. Returns the
+/// prefix, without the block.
 pub(crate) fn counted_persons(push: PushId) -> Key {
     Builder(localized(push)).u8(5).done()
 }
@@ -54,7 +56,7 @@ pub(crate) fn all_wave_members(push: PushId) -> Key {
     Builder::new(tag::WAVE_MEMBERS).u64(push.0).done()
 }
 
-/// (push, the wave's highest member in a block, wave) → its members in that block.
+/// (push, the wave's highest terminal number in a block, wave) → the wave's terminals in that block.
 pub(crate) fn wave_members(push: PushId, last: TerminalNo, wave: PushId) -> Key {
     Builder(all_wave_members(push)).u32(last.0).u64(wave.0).done()
 }

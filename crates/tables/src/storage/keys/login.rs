@@ -24,7 +24,8 @@ pub(crate) fn owners(app: AppId) -> Key {
     Builder::new(tag::OWNER).u32(app.0).done()
 }
 
-/// (app, time, terminal id) → the id. At that time, the terminal's owner is removed if it is unused.
+/// (app, time, terminal id) → the terminal id. After that time, the id's `owner` row is removed if the id is not
+/// registered and has no session.
 pub(crate) fn owner_check(app: AppId, at_ms: u64, id: &str) -> Key {
     Builder(owner_checks(app)).u64(at_ms).tail(id)
 }

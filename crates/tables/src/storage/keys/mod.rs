@@ -178,7 +178,7 @@ mod tag {
     pub(super) const TRANSLATION: u8 = 0x42;
     pub(super) const REPLACED_MESSAGE: u8 = 0x44;
 
-    // Before version 6 of the tables, owed rows had the tags 0x50 to 0x57.
+    // The tags 0x50 to 0x57 belong to the owed rows of tables below level 6, and must not be reused.
     pub(super) const OWED: u8 = 0x58;
     pub(super) const BLOCK_OWED: u8 = 0x59;
     pub(super) const BLOCK_OWED_BY_APP: u8 = 0x5a;
@@ -189,7 +189,8 @@ mod tag {
     pub(super) const RETAINED_EXPIRY: u8 = 0x71;
     pub(super) const RETAINED_COUNT: u8 = 0x72;
     pub(super) const RETAINED_ID: u8 = 0x73;
-    // The family of pushes has no free tag. Among large rows, these tombstones would look like much garbage.
+    // The next two tags are about pushes, but that family has no free tag. In a family with large rows, their
+    // tombstones would inflate the estimate of deleted bytes.
     pub(super) const PUBLISH_RETENTION: u8 = 0x74;
     pub(super) const PUBLISHED: u8 = 0x75;
     pub(super) const SPAN: u8 = 0x76;
@@ -404,7 +405,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::CAP_EXPIRY
         | tag::BLOCK_OWED => key.get(..5),
         tag::BLOCK_OWED_BY_APP => key.get(..8),
-        // One queue per terminal and lot, or per app and kind of timer.
+        // These have one queue per terminal, priority and kind of push, or per app and kind of timer.
         tag::OWED | tag::TIMER_OF_APP => key.get(..6),
         _ => None,
     }

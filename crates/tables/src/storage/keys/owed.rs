@@ -4,14 +4,15 @@ use cluster_proto::{AppId, PushId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
-/// Returns the *lot* byte, which orders the rows of a terminal or block: urgent pushes first, and within each priority
-/// the first kind before the second. The second kind is broad pushes for a terminal, and pushes with a plan for a
-/// block. All lots are adjacent, so one seek finds the first row.
+/// Returns the *lot* byte, which orders the owed rows of a terminal or block by priority, urgent first, and then by
+/// kind. A terminal's small pushes precede its broad ones, and a block's pushes without a plan precede those with one.
+/// All lots are adjacent, so one seek finds the first row.
 fn lot(urgent: bool, is_second_kind: bool) -> u8 {
     u8::from(!urgent) << 1 | u8::from(is_second_kind)
 }
 
-/// Written in one step, because filing and receipts make thousands of these keys at a time.
+/// Builds the key of a terminal's owed row. It bypasses `Builder` for speed, because bundles and receipts need
+/// thousands of these keys at a time.
 #[inline]
 fn of_terminal(no: TerminalNo, lot: u8, push: PushId) -> Key {
     let mut bytes = [tag::OWED; 14];
@@ -31,7 +32,8 @@ pub(crate) fn owed_by(urgent: bool, no: TerminalNo) -> Key {
     Builder(owed_all(no)).u8(lot(urgent, false)).done()
 }
 
-/// (terminal, push): a broad push is pending for the terminal, and is sparse in its block.
+/// (terminal, push): a broad push is pending for the terminal. Used instead of the block's row once few terminals of
+/// the block are pending.
 pub(crate) fn owed_broad(urgent: bool, no: TerminalNo, push: PushId) -> Key {
     of_terminal(no, lot(urgent, true), push)
 }
@@ -41,7 +43,7 @@ pub(crate) fn owed_all(no: TerminalNo) -> Key {
     Builder::new(tag::OWED).u32(no.0).done()
 }
 
-/// terminal → how many small pushes it is owed, if they are many.
+/// terminal → how many small pushes it is owed. Stored only for long backlogs, from level 9.
 pub(crate) fn owed_count(no: TerminalNo) -> Key {
     Builder::new(tag::OWED_COUNT).u32(no.0).done()
 }
@@ -57,7 +59,8 @@ pub(crate) fn block_pendings(urgent: bool, block: u16) -> Key {
 }
 
 /// (block, push): a broad push with a plan is pending for many terminals of the block, whether released or not. These
-/// rows have their own lot, because the push is delivered under the ids of its waves and not under this id.
+/// rows sort apart from those of pushes without a plan, because the push is delivered under the ids of its waves and
+/// not under this id.
 pub(crate) fn block_planned(urgent: bool, block: u16, push: PushId) -> Key {
     Builder(block_planneds(urgent, block)).u64(push.0).done()
 }
@@ -98,7 +101,7 @@ pub(crate) fn is_owed_by_terminal(key: &[u8]) -> bool {
     key.first() == Some(&tag::OWED)
 }
 
-/// Returns whether one of a terminal's owed rows has an [`owed_broad`] key.
+/// Returns whether the key of a terminal's owed row is an [`owed_broad`] key.
 pub(crate) fn is_owed_broad(key: &[u8]) -> bool {
     key.get(5).is_some_and(|byte| [true, false].map(|urgent| lot(urgent, true)).contains(byte))
 }

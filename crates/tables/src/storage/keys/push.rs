@@ -9,7 +9,7 @@ pub(crate) fn push(push: PushId) -> Key {
     Builder::new(tag::PUSH).u64(push.0).done()
 }
 
-/// → the first id of the oldest young bundle. Absent if there is none.
+/// The first push id of the oldest bundle that has no owed rows yet. Absent if there is no such bundle.
 pub(crate) fn first_young() -> Key {
     Builder::new(tag::FIRST_YOUNG).done()
 }
@@ -30,12 +30,13 @@ pub(crate) fn expiries() -> Key {
     Builder::new(tag::EXPIRY).done()
 }
 
-/// (time, push): the push settled at that time. A bundle has one such key, as for [`expiry`].
+/// (time, push): the push settled at that time. As for [`expiry`], a bundle has one such key, with its last id and the
+/// earliest time of its pushes.
 pub(crate) fn retention(sender: Sender, settled_at_ms: u64, push: PushId) -> Key {
     Builder(retentions(sender)).u64(settled_at_ms).u64(push.0).done()
 }
 
-/// The prefix of a sender's settled pushes, in the order in which they are purged.
+/// The prefix of the settled pushes of back-ends or of terminals, in the order in which they are purged.
 pub(crate) fn retentions(sender: Sender) -> Key {
     let tag = match sender {
         Sender::BackEnd => tag::RETENTION,
@@ -105,7 +106,7 @@ pub(crate) fn collapses() -> Key {
     Builder::new(tag::COLLAPSE).done()
 }
 
-/// push → the terminals for which it is replaced, but still in flight.
+/// push → the terminals for which it is replaced or otherwise stopped, but may still be in flight.
 pub(crate) fn collapsing(push: PushId) -> Key {
     Builder::new(tag::COLLAPSING).u64(push.0).done()
 }
@@ -120,7 +121,8 @@ pub(crate) fn release_due(at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::RELEASE_DUE).u64(at_ms).u64(push.0).done()
 }
 
-/// A [`release_due`] key that never comes due, by which a correction of the clock finds a held schedule.
+/// The [`release_due`] key of a held push with a schedule. It never comes due, and exists so that a correction of the
+/// clock can find the push.
 pub(crate) fn release_held(push: PushId) -> Key {
     release_due(u64::MAX, push)
 }
@@ -181,12 +183,12 @@ pub(crate) fn scheduled(app: AppId, push: PushId) -> Key {
     Builder::new(tag::SCHEDULED).u32(app.0).u64(push.0).done()
 }
 
-/// → the first push id that can have a [`scheduled`] key. Absent if no push was stored when that index began.
+/// The first push id that can have a [`scheduled`] key. Absent if no push was stored when that index began.
 pub(crate) fn first_scheduled() -> Key {
     Builder::new(tag::SCHEDULED).done()
 }
 
-/// (app, first id of a span): the app has stored a push in this span of ids.
+/// (app, first id of a span): the app has stored a push in this span of 1,024 consecutive push ids.
 pub(crate) fn span(app: AppId, first: PushId) -> Key {
     Builder(spans_of(app)).u64(first.0).done()
 }
@@ -196,13 +198,13 @@ pub(crate) fn spans_of(app: AppId) -> Key {
     Builder::new(tag::SPAN).u32(app.0).done()
 }
 
-/// → the first push id that was assigned at level 9. Earlier ones have no [`span`] and no [`handed_out_set`].
+/// The first push id that was assigned at level 9. Earlier ones have no [`span`] and no [`handed_out_set`].
 pub(crate) fn first_of_level_9() -> Key {
     Builder::new(tag::SPAN).done()
 }
 
-/// (broad push, number / 512) → the targets that have a [`handed_out`] key. A set is smaller than a block, because every
-/// delivery rewrites it.
+/// (broad push, target / 512) → the terminals and shares that have a [`handed_out`] key for the push. A set covers less
+/// than a block, because every delivery rewrites it.
 pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
     Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
 }
@@ -222,7 +224,8 @@ pub(crate) fn lost_connections(block: u16, upto: PushId) -> Key {
     Builder(lost_in_block(block)).u64(upto.0).done()
 }
 
-/// (push, target, number, packet id): this delivery was handed out, and the session will resume it.
+/// (push, target, session's number, packet id): this delivery was written to a connection, and the session will resume
+/// it. `target` is the terminal or share to which the push is owed.
 pub(crate) fn handed_out(push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::HANDED_OUT).u64(push.0).u32(target.0).u32(no.0).u16(packet_id).done()
 }

@@ -49,7 +49,7 @@ pub(crate) fn retained_pins(id: PushId) -> Key {
     Builder::new(tag::RETAINED_PINS).u64(id.0).done()
 }
 
-/// id → the metadata of a retained message that was replaced while it was pinned.
+/// id → the metadata of a retained message that was replaced or removed while an unfinished delivery referred to it.
 pub(crate) fn replaced(id: PushId) -> Key {
     Builder::new(tag::REPLACED).u64(id.0).done()
 }

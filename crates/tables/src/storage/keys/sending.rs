@@ -24,17 +24,19 @@ pub(crate) fn cap_places_of(app: AppId) -> Key {
     Builder::new(tag::SENDING).u8(1).u32(app.0).done()
 }
 
-/// The prefix of a cap's [`cap_place`] keys in one block of persons.
+/// The prefix of a frequency cap's [`cap_place`] keys in one block of user numbers.
 pub(crate) fn cap_places(app: AppId, cap: &Cap, block: u16) -> Key {
     Builder(cap_places_of(app)).text(&cap.category).u32(cap.period_s).u16(block).done()
 }
 
-/// (app, category, period, block, place) → the persons for whom a push has taken this place.
+/// (app, category, period, block, place) → the users, and terminals without a user, for whom this place is in use. A
+/// frequency cap of N pushes has N places, and each counted push occupies one for the cap's period.
 pub(crate) fn cap_place(app: AppId, cap: &Cap, block: u16, place: u8) -> Key {
     Builder(cap_places(app, cap, block)).u8(place).done()
 }
 
-/// (app, alias) → until when the caps may count a user to whom nothing else refers. An empty `alias` gives the prefix.
+/// (app, alias) → the time until which a user to whom nothing else refers keeps their number, because frequency caps
+/// count by that number. An empty `alias` gives the prefix.
 pub(crate) fn counted_user(app: AppId, alias: &str) -> Key {
     Builder::new(tag::SENDING).u8(2).u32(app.0).tail(alias)
 }
@@ -49,7 +51,8 @@ pub(crate) fn cap_expiries(app: AppId) -> Key {
     Builder::new(tag::CAP_EXPIRY).u32(app.0).done()
 }
 
-/// (app, time, [`cap_place`] key) → the persons whose place becomes free then. With a [`counted_user`] key, the set is a placeholder.
+/// (app, time, [`cap_place`] key) → the numbers to remove from that row's set at that time. If `place` is a
+/// [`counted_user`] key instead, that row expires then, and the value is a placeholder.
 pub(crate) fn cap_expiry(app: AppId, at_ms: u64, place: &[u8]) -> Key {
     let mut key = Builder(cap_expiries(app)).u64(at_ms).done();
     key.extend(place);
@@ -72,12 +75,12 @@ pub(crate) fn totals(app: AppId, campaign: &str) -> Key {
     Builder(totals_of(app)).u8(0).tail(campaign)
 }
 
-/// (app, newest purged push) → the campaign's label.
+/// (app, newest purged push of a campaign) → the campaign's label.
 pub(crate) fn totals_by_push(app: AppId, push: PushId) -> Key {
     Builder(totals_of(app)).u8(1).u64(push.0).done()
 }
 
-/// (app, day since 1970) → its counts.
+/// (app, day since 1970) → the app's counts of accepted, sent and opened pushes on that day.
 pub(crate) fn day(app: AppId, day: u32) -> Key {
     Builder(totals_of(app)).u8(2).u32(day).done()
 }

@@ -9,7 +9,7 @@ pub(crate) fn alias_change_logs_out(app: AppId) -> Key {
     Builder::new(tag::SIGN_IN).u8(0).u32(app.0).done()
 }
 
-/// terminal → what is kept of its sign-ins.
+/// terminal → the state of its sign-ins, such as the tags that leave with its current user.
 pub(crate) fn sign_in(no: TerminalNo) -> Key {
     Builder::new(tag::SIGN_IN).u8(1).u32(no.0).done()
 }

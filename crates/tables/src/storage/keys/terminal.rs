@@ -101,7 +101,7 @@ pub(crate) fn temporary_waiting_all() -> Key {
     Builder::new(tag::TEMPORARY_WAITING).done()
 }
 
-/// Exists while an edge may report a connection that another has replaced.
+/// Exists while an edge may still report a connection that a newer connection of the same terminal has replaced.
 pub(crate) fn may_be_replaced() -> Key {
     Builder::new(tag::CONNECTED).u8(0).done()
 }
@@ -111,7 +111,7 @@ pub(crate) fn all_connected() -> Key {
     Builder::new(tag::CONNECTED).u8(1).done()
 }
 
-/// first number → which of the terminals from that one on are connected.
+/// first number → a bit for each of the 2,048 terminals from that number on, set if the terminal may be connected.
 pub(crate) fn connected(first: TerminalNo) -> Key {
     Builder(all_connected()).u32(first.0).done()
 }

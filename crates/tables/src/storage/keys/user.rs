@@ -31,7 +31,7 @@ pub(crate) fn user_column(app: AppId, first: TerminalNo) -> Key {
     of_app(COLUMN, app).u32(first.0).done()
 }
 
-/// (app, terminal, last push before the change) → the user who left.
+/// (app, terminal, last push id when the user left) → the user who left the terminal.
 pub(crate) fn former_user(app: AppId, no: TerminalNo, last_push: PushId) -> Key {
     Builder(former_users(app)).u32(no.0).u64(last_push.0).done()
 }
@@ -46,7 +46,7 @@ pub(crate) fn former_user_of(key: &[u8]) -> Option<(PushId, TerminalNo)> {
     super::push_of(key).zip(super::no_of(key.split_last_chunk::<8>()?.0))
 }
 
-/// (last push before the change, terminal) → the same as [`former_user`], in the order of the changes.
+/// (last push id when the user left, terminal) → the same value as [`former_user`], sorted by when users left.
 pub(crate) fn departure(last_push: PushId, no: TerminalNo) -> Key {
     Builder(departures()).u64(last_push.0).u32(no.0).done()
 }
@@ -61,12 +61,12 @@ pub(crate) fn departure_of(key: &[u8]) -> Option<(PushId, TerminalNo)> {
     super::time_of(key).map(PushId).zip(super::no_of(key))
 }
 
-/// → the first terminal whose alias may be missing from the index. Absent once the index is complete.
+/// The first terminal whose alias may be missing from the index of users. Absent once that index is complete.
 pub(crate) fn first_unindexed() -> Key {
     Builder::new(tag::USER_INDEX).u8(UNINDEXED).done()
 }
 
-/// (app, user, last push before the change, terminal): the user has left this terminal.
+/// (app, user, last push id when the user left, terminal): the user has left this terminal.
 pub(crate) fn former_device(app: AppId, user: u32, last_push: PushId, no: TerminalNo) -> Key {
     Builder(former_devices(app, user)).u64(last_push.0).u32(no.0).done()
 }
@@ -76,7 +76,7 @@ pub(crate) fn former_devices(app: AppId, user: u32) -> Key {
     of_app(FORMER_DEVICE, app).u32(user).done()
 }
 
-/// (push, kind of report) → the terminals that reported it after their user had left.
+/// (push, kind of application receipt) → the terminals that sent this receipt after their user had left.
 pub(crate) fn late_reports(push: PushId, what: AppReceipt) -> Key {
     Builder::new(tag::USER_INDEX).u8(LATE_REPORTS).u64(push.0).u8(what.code()).done()
 }
@@ -96,12 +96,12 @@ pub(crate) fn overlay(no: TerminalNo) -> Key {
     Builder(has_records()).u8(1).u32(no.0).done()
 }
 
-/// (app, time zone): a record with this zone has existed. An empty `zone` gives the prefix.
+/// (app, time zone): a user's record has had this zone. An empty `zone` gives the prefix.
 pub(crate) fn record_zone(app: AppId, zone: &str) -> Key {
     Builder(has_records()).u8(2).u32(app.0).tail(zone)
 }
 
-/// → the number of apps with an unfinished erasure. Also the prefix of [`sweep`].
+/// The number of apps with an unfinished erasure. Also the prefix of [`sweep`].
 pub(crate) fn erasing_apps() -> Key {
     Builder(has_records()).u8(3).done()
 }
@@ -121,17 +121,17 @@ pub(crate) fn erased(app: AppId) -> Key {
     Builder(has_records()).u8(4).u32(app.0).done()
 }
 
-/// (app, alias) → what its unfinished erasure covers.
+/// (app, alias) → the newest push, event and audit record that the user's unfinished erasure covers.
 pub(crate) fn erased_user(app: AppId, alias: &str) -> Key {
     Builder(erased(app)).u8(0).tail(alias)
 }
 
-/// (app, terminal id) → what the unfinished erasure of its user covers.
+/// (app, terminal id) → the newest push, event and audit record that the unfinished erasure of its user covers.
 pub(crate) fn erased_terminal(app: AppId, id: &str) -> Key {
     Builder(erased(app)).u8(1).tail(id)
 }
 
-/// → the log index at which a sweep last finished.
+/// The log index at which an app's sweep for the data of erased users last finished.
 pub(crate) fn swept_at() -> Key {
     Builder(has_records()).u8(5).done()
 }

@@ -17,7 +17,7 @@ pub(crate) fn wake_apps() -> Key {
     Builder::new(tag::WAKE_APP).done()
 }
 
-/// app → its accounts and origins.
+/// app → its wake settings, such as its accounts at wake services and the web origins that may call the inbox.
 pub(crate) fn wake_app(app: AppId) -> Key {
     Builder(wake_apps()).u32(app.0).done()
 }
@@ -32,12 +32,13 @@ pub(crate) fn wake_addresses() -> Key {
     Builder::new(tag::WAKE_ADDRESS).done()
 }
 
-/// terminal → its address.
+/// terminal → its wake address.
 pub(crate) fn wake_address(no: TerminalNo) -> Key {
     Builder(wake_addresses()).u32(no.0).done()
 }
 
-/// The prefix of the index of an app's addresses of one kind. A block follows. [`AddressKind::Any`] has no rows.
+/// The prefix of the index of an app's wake addresses of one kind. The next field in a key is the block.
+/// [`AddressKind::Any`] has no rows.
 pub(crate) fn address_index(app: AppId, kind: AddressKind) -> Key {
     let code = match kind {
         AddressKind::At(service) => service as u8,
@@ -48,7 +49,8 @@ pub(crate) fn address_index(app: AppId, kind: AddressKind) -> Key {
     Builder::new(tag::ADDRESS_INDEX).u32(app.0).u8(code).done()
 }
 
-/// (index, block, authority) → terminals.
+/// (`address_index` prefix, block, authority) → the terminals whose addresses were registered under this authority,
+/// which is the app's revocation time and the signing key at registration.
 pub(crate) fn indexed_addresses(index: Key, block: u16, authority: &WakeAuthority) -> Key {
     let key = Builder(index).u16(block).u64(authority.app_revoked_until);
     match &authority.signed_by {
@@ -89,7 +91,7 @@ pub(crate) fn successors(app: AppId) -> Key {
     Builder::new(tag::SUCCESSOR).u32(app.0).done()
 }
 
-/// terminal → what authorises its inbox.
+/// terminal → the hash of the secret that authorises access to its inbox.
 pub(crate) fn inbox(no: TerminalNo) -> Key {
     Builder::new(tag::INBOX).u32(no.0).done()
 }
@@ -104,7 +106,7 @@ pub(crate) fn wake_push(push: PushId) -> Key {
     Builder(has_wakes()).u64(push.0).done()
 }
 
-/// push → its overrides.
+/// push → the JSON objects that are merged into its requests to wake services.
 pub(crate) fn wake_overrides(push: PushId) -> Key {
     Builder::new(tag::WAKE_OVERRIDES).u64(push.0).done()
 }
@@ -114,7 +116,7 @@ pub(crate) fn clicks(push: PushId) -> Key {
     Builder::new(tag::CLICKS).u64(push.0).done()
 }
 
-/// (push, button, block) → terminals. Returns the prefix, without the block.
+/// (push, button, block) → the terminals that opened the push with this button. Returns the prefix, without the block.
 pub(crate) fn clicked(push: PushId, button: u8) -> Key {
     Builder(clicks(push)).u8(button).done()
 }
@@ -124,7 +126,8 @@ pub(crate) fn wake_sets(push: PushId) -> Key {
     Builder::new(tag::WAKE_SET).u64(push.0).done()
 }
 
-/// (push, kind, block) → terminals. Returns the prefix, without the block.
+/// (push, kind, block) → the terminals in one of the push's sets for wakes, fallbacks and other bookkeeping. "The
+/// tables" in `docs/internals/storage.md` describes the kinds. Returns the prefix, without the block.
 pub(crate) fn wake_set(push: PushId, kind: u8) -> Key {
     Builder(wake_sets(push)).u8(kind).done()
 }
@@ -139,7 +142,7 @@ pub(crate) fn wake_jobs(app: AppId) -> Key {
     Builder::new(tag::WAKE_JOB).u32(app.0).done()
 }
 
-/// (app, push or wave) → the job.
+/// (app, push or wave) → the job of waking the terminals to which it was released.
 pub(crate) fn wake_job(app: AppId, id: PushId) -> Key {
     Builder(wake_jobs(app)).u64(id.0).done()
 }

@@ -22,23 +22,24 @@ pub(crate) struct Agreed {
     pub(crate) choices_changed: u64,
     /// Whether any push ever had labels. Until one has, lookups of labels are skipped.
     pub(crate) has_labels: bool,
-    /// The same for the categories of pushes and opt-outs.
+    /// Whether any push or opt-out has ever had a category. Until then, categories are not looked up.
     pub(crate) has_categories: bool,
     /// Whether any app has ever used wakes or inboxes. Until then, their rows are not looked up.
     pub(crate) has_wakes: bool,
-    /// The same for fallbacks.
+    /// Whether any push has ever had a fallback. Until then, fallbacks are not looked up.
     pub(crate) has_fallbacks: bool,
-    /// The same for the option `enough`.
+    /// Whether any push has ever had the option `enough`. Until then, its rows are not looked up.
     pub(crate) has_enough: bool,
     /// Whether any user has ever had a record. Until then, records are not looked up.
     pub(crate) has_records: bool,
-    /// The same for the apps' rules for sending.
+    /// Whether any app has ever had rules for sending. Until then, rules are not looked up.
     pub(crate) has_rules: bool,
     /// The number of apps with an unfinished erasure.
     pub(crate) erasing_apps: u32,
     /// Whether any terminal or app has had quiet hours.
     pub(crate) has_quiet_hours: bool,
-    /// The last push that may have been written to a connection that has ended. Later ones skip that lookup.
+    /// The highest push id that may have been written to a connection that has ended. For later pushes, such
+    /// connections are not looked up.
     pub(crate) written_upto: PushId,
     /// Whether fallback deadlines restart at the next entry that has a time.
     pub(crate) must_restart_deadlines: bool,

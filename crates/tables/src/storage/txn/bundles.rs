@@ -1,7 +1,8 @@
-//! The bundles that a transaction creates, changes and files.
+//! The bundles that a transaction creates, changes and files. A new bundle is *young*: it has no owed rows. *Filing* it
+//! writes those rows for the terminals that are still pending.
 //!
-//! Bundles are kept decoded, and written as rows when the entry ends. A scan sees only rows, so code that scans pushes or
-//! their queues must call [`Txn::write_bundles`] first.
+//! Bundles are kept decoded, and written as rows when the entry ends. A scan sees only rows, so code that scans pushes
+//! or their queues must call [`Txn::write_bundles`] first.
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
@@ -23,46 +24,51 @@ use crate::storage::{
 
 // Apply depends on these four constants.
 
-/// A bundle takes no message that would make its messages larger than this, because all are read to get one.
+/// The most bytes of messages in a bundle, because all are read to get one. A single larger message gets a bundle to
+/// itself.
 const MESSAGES_LEN_MAX: usize = 16 * 1024;
-/// Filing begins when the oldest young bundle is this old, and takes the bundles that are at least half as old.
+/// When the oldest bundle without owed rows reaches this age, the rows are written for the bundles that are at least
+/// half as old.
 const YOUNG_MS: u64 = 2_000;
-/// Rows that are filed together, because sorted rows are cheaper to write. An entry that accepts more targets files more.
+/// About how many owed rows one entry writes for bundles that are due by age. They are written together because sorted
+/// rows are cheaper to write. If the entry has added more terminals to bundles, that number is the limit.
 const FILED_ROWS_MAX: usize = 8 * 1024;
-/// Beyond this number, bundles are filed whatever their age. Full ones take about 60 MiB, plus long idempotency keys.
+/// The most bundles without owed rows. Beyond this number, the oldest get their rows whatever their age. This many full
+/// bundles take about 60 MiB, plus long idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
 
-/// A slice ends after the entry that makes it hold this many bundles, because a receipt of a few bytes can bring a whole
-/// bundle into memory. Small in debug builds, so that tests reach it.
+/// A transaction ends after the entry that makes it keep this many bundles in memory, because a receipt of a few bytes
+/// can load a whole bundle. Small in debug builds, so that tests reach it.
 const HELD_BUNDLES_MAX: usize = if cfg!(debug_assertions) { 8 } else { 4 * 1024 };
 
-/// A slice also ends once it has changed this many rows, because readers wait while they are written.
+/// A transaction ends once it has changed this many rows, because readers wait while the rows are written.
 const CHANGED_ROWS_MAX: usize = 2 * 1024;
 
-/// The state of the bundles within one slice.
+/// The state of the bundles within one transaction.
 pub(super) struct Bundles<'a> {
     young: &'a Young,
-    /// The bundles that this slice has created, changed or read from the database, by their first id.
+    /// The bundles that this transaction has created, changed or read from the database, by their first id.
     held: RefCell<BTreeMap<PushId, LoadedBundle>>,
-    /// The first ids of the held bundles that differ from their rows.
+    /// The first ids of the bundles in `held` that differ from their rows.
     unwritten: Vec<PushId>,
-    /// The first ids of the bundles that this slice has created.
+    /// The first ids of the bundles that this transaction has created.
     created: Vec<PushId>,
-    /// The messages of the last of those, while it takes more pushes.
+    /// The messages of the newest bundle in `created`, as long as that bundle is open for more pushes.
     open: Option<BundledMessages>,
-    /// An index of the created bundles' pending targets, built on demand, and the last id in it.
+    /// An index by terminal of the pending pushes in `created`, built on demand, and the last push id that it covers.
     created_pending: RefCell<(PendingIndex, PushId)>,
-    /// How many targets the current entry has added to bundles.
+    /// The sum of the audience sizes of the pushes that the current entry has added to bundles.
     accepted: usize,
-    /// How many bundles this slice has filed: first those of `young`, and then the created ones.
+    /// For how many bundles this transaction has written owed rows: first those in `young`, and then those in
+    /// `created`.
     filed_len: usize,
-    /// The bundles up to this id are filed.
+    /// The bundles up to this push id have their owed rows, and are no longer young.
     filed: PushId,
 }
 
 struct LoadedBundle {
     bundle: Arc<Bundle>,
-    /// The queue entries that the bundle has in rows. `None` if the bundle has no row yet.
+    /// The times in the bundle's expiry and retention keys, as last written. `None` if the bundle has no row yet.
     queued: Option<Queued>,
     is_unwritten: bool,
 }
@@ -103,7 +109,7 @@ impl<'a> Bundles<'a> {
         held.filter(|bundle| bundle.covers(id)).or_else(|| self.young.covering(id)).cloned()
     }
 
-    /// Changes the bundle whose range contains `id`. The slice must have read it.
+    /// Changes the bundle whose range contains `id`. The transaction must have read it.
     fn change(&mut self, id: PushId, change: impl FnOnce(&mut Bundle)) {
         let changed = self.change_if(id, |_| Some(()), |bundle, ()| change(bundle));
         debug_assert!(changed.is_some(), "the bundle of push {id} was not read");
@@ -145,14 +151,14 @@ impl<'a> Bundles<'a> {
 
     fn open_mut(&mut self) -> Option<(&mut Bundle, &mut BundledMessages)> {
         let messages = self.open.as_mut()?;
-        // No bundle has a higher id.
+        // The open bundle is the last in `held`, because no bundle has a higher id.
         let held = self.held.get_mut().values_mut().next_back()?;
         Some((Arc::make_mut(&mut held.bundle), messages))
     }
 }
 
 impl Txn<'_> {
-    /// Returns whether the slice should be committed before the next entry.
+    /// Returns whether the transaction should be committed before the next entry.
     pub(crate) fn is_full(&self) -> bool {
         self.bundles.held.borrow().len() >= HELD_BUNDLES_MAX
             || self.work.changes.len() >= CHANGED_ROWS_MAX
@@ -167,7 +173,7 @@ impl Txn<'_> {
         let key = keys::push(id);
         let found = match self.show(&key, |bytes| StoredPush::decode(&key, bytes))? {
             Some(found) => Some(found?),
-            // The slice holds all bundles that it has changed, so this one is as the database has it.
+            // The transaction holds all bundles that it has changed, so this one is as the database has it.
             None => bundle_after(self.db, id)?,
         };
         if let Some(StoredPush::Bundle(bundle)) = &found {
@@ -176,7 +182,7 @@ impl Txn<'_> {
         Ok(found)
     }
 
-    /// Stores a new plain push in the open bundle, or in a new one if that is full.
+    /// Adds a new push to the open bundle, or to a new bundle if none is open or the push does not fit.
     #[inline]
     pub(crate) fn add_to_bundle(&mut self, push: NewSlot<'_>, message: NewMessage<'_>) {
         self.bundles.accepted += push.targets.len();
@@ -198,7 +204,7 @@ impl Txn<'_> {
     /// Stores the provenance of the push that was just stored: in its bundle, or else in a row of its own.
     #[inline]
     pub(crate) fn add_provenance(&mut self, id: PushId, provenance: &Provenance<'_>) {
-        // A push that gets rows of its own closes the bundle.
+        // A push that is stored alone closes the bundle, so an open bundle must contain this push.
         match &mut self.bundles.open {
             Some(messages) => messages.append_provenance(id, provenance),
             None => self.insert(keys::provenance(id), provenance),
@@ -223,7 +229,8 @@ impl Txn<'_> {
         self.bundles.open = Some(BundledMessages::with_capacity(capacity));
     }
 
-    /// Ends the open bundle. Must be called before a push gets a row of its own, so that rows stay in the order of ids.
+    /// Closes the open bundle and writes the row with its messages. Must be called before a push gets a row of its own,
+    /// so that rows stay in the order of ids.
     pub(crate) fn close_bundle(&mut self) {
         let last = self.bundles.open_mut().map(|(bundle, _)| bundle.last());
         if let Some((last, messages)) = last.zip(self.bundles.open.take()) {
@@ -236,8 +243,8 @@ impl Txn<'_> {
         self.bundles.change(id, |bundle| bundle.update(id, row));
     }
 
-    /// Gives terminals a final state, if the push is young, pending for all of them and not withdrawn. Returns the push's app
-    /// then.
+    /// Moves `terminals` to the final `state` in a push of a young bundle, and returns the push's app. Changes nothing
+    /// and returns `None` if the push is in no young bundle, is withdrawn, or is not pending for all of them.
     pub(crate) fn settle_young(
         &mut self,
         id: PushId,
@@ -255,9 +262,11 @@ impl Txn<'_> {
         self.bundles.change_if(id, |bundle| bundle.find_pending(id, terminals), settle)
     }
 
-    /// Removes settled pushes, in ascending order, from a bundle, with their messages if those are apart or the last.
+    /// Removes the settled pushes `ids`, which must ascend, from a bundle. Their messages are deleted too if each has
+    /// its own row, or if the bundle becomes empty.
     ///
-    /// The bundle must be [filed](Self::file_upto): a restart would not find an emptied one, and count fewer young ones.
+    /// The bundle must be [filed](Self::file_upto). An emptied bundle has no row, so if it were young, a restarted
+    /// member would count fewer young bundles than the others.
     pub(crate) fn remove_from_bundle(&mut self, bundle: &Bundle, ids: &[PushId]) {
         debug_assert!(!self.is_young(bundle.last()));
         if bundle.are_messages_apart() {
@@ -280,7 +289,8 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Files the bundles up to the one of `id`, but stops after about `rows_max` rows. Returns how many it wrote.
+    /// Writes the owed rows of the young bundles up to the one that contains `id`, but stops after about `rows_max`
+    /// rows. Returns how many rows it wrote.
     pub(crate) fn file_upto(&mut self, id: PushId, rows_max: usize) -> usize {
         self.close_bundle();
         self.file_while(|txn, _, rows| txn.is_young(id) && rows < rows_max)
@@ -351,7 +361,7 @@ impl Txn<'_> {
         }
     }
 
-    /// Files the bundles that are too old or too many.
+    /// Writes the owed rows of the oldest young bundles, if the young bundles are too old or too many.
     pub(super) fn file_due(&mut self) {
         let age_ms = |txn: &Self, bundle: &Bundle| txn.now_ms().saturating_sub(bundle.accepted_at_ms());
         let is_due = self.oldest_young().is_some_and(|oldest| age_ms(self, &oldest) >= YOUNG_MS);
@@ -362,8 +372,8 @@ impl Txn<'_> {
         });
     }
 
-    /// Files the oldest young bundle for as long as `goes_on(self, that bundle, the rows written so far)`, and
-    /// returns how many rows that took.
+    /// Writes the owed rows of young bundles, oldest first, for as long as `goes_on(self, next bundle, rows so far)`
+    /// returns `true`. Returns how many rows it wrote.
     fn file_while(&mut self, goes_on: impl Fn(&Self, &Bundle, usize) -> bool) -> usize {
         let (before, mut rows) = (self.bundles.filed_len, Vec::new());
         while let Some(oldest) = self.oldest_young().filter(|oldest| goes_on(self, oldest, rows.len())) {
@@ -371,7 +381,8 @@ impl Txn<'_> {
             self.bundles.filed_len += 1;
             self.bundles.filed = oldest.last();
         }
-        // The digest and the write batch need this order, which costs less here than among the keys.
+        // The digest and the write batch need the rows in key order, and sorting them here is cheaper than sorting
+        // their keys later.
         rows.sort_by_key(|(key, _)| (key.no, key.is_ordinary));
         for (OwedKey { no, is_ordinary, push }, value) in &rows {
             self.insert(keys::owed(!is_ordinary, *no, *push), value);

@@ -14,7 +14,8 @@ impl Txn<'_> {
         self.put(key, value);
     }
 
-    /// Like [`Self::insert`].
+    /// Adds a key without a value to a timed queue and, from level 9, to the index by app. As for [`Self::insert`], the
+    /// key must not exist.
     pub(crate) fn insert_timer(&mut self, app: AppId, key: Key) {
         if self.level() >= Level::V0_4 {
             self.insert(keys::timer_of_app(app, &key), &());

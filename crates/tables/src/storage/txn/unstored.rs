@@ -13,7 +13,8 @@ use crate::storage::{
 pub(crate) struct Unstored(Key);
 
 impl Txn<'_> {
-    /// Returns for each key `None` if the committed tables have it. The keys must belong to one family.
+    /// Looks up all keys at once, and returns for each an `Unstored`, or `None` if the committed tables have it. The
+    /// keys must belong to one family.
     pub(crate) fn unstored(&self, keys: Vec<Key>) -> Result<Vec<Option<Unstored>>, StoreError> {
         let stored = self.db.has_each(&keys)?;
         Ok(keys
@@ -23,12 +24,12 @@ impl Txn<'_> {
             .collect())
     }
 
-    /// Returns `true` if this slice has not written the row either, so that it certainly does not exist.
+    /// Returns whether this transaction has not changed the key. If so, the row certainly does not exist.
     pub(crate) fn is_still_absent(&self, Unstored(key): &Unstored) -> bool {
         self.work.changes.get(key).is_none()
     }
 
-    /// Returns `false` if the terminal certainly has no owed row.
+    /// Returns whether the terminal may have an owed row. Only `false` is certain.
     pub(crate) fn may_have_owed_rows(&mut self, no: TerminalNo) -> Result<bool, StoreError> {
         let prefix = keys::owed_all(no);
         let changes = self.work.changes.in_order(Family::Owed);
