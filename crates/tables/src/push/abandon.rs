@@ -43,8 +43,9 @@ pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo
     Ok(())
 }
 
-/// Settles a push whose unfinished delivery ends with the terminal's session, while the session's row still shows that
-/// the terminal may have it. An identity push stays pending unless the terminal is deleted or signed out.
+/// Settles a push as sent for a terminal whose session ends during the delivery. Must be called while the session's row
+/// still shows that the terminal may have the push. An identity push stays pending unless the terminal is deleted or
+/// signed out.
 pub(crate) fn handed_out(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -90,7 +91,8 @@ fn settle(
     Ok(())
 }
 
-/// Returns the pushes of the owed rows with a prefix. For the row of a wave, that is the whole push.
+/// Returns the ids of the pushes whose owed rows are under `prefix` and pass `is_meant`. For the row of a wave, returns
+/// the id of the wave's push.
 pub(super) fn owed_under(
     tables: &impl Read,
     prefix: &Key,

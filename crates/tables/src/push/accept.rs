@@ -54,7 +54,7 @@ pub(crate) struct Call<'a> {
     pub(crate) is_online_only: bool,
 }
 
-/// The message of a new push, and the properties of it that the push's row records.
+/// The message of a new push, with the app, kind and size that are recorded in the push's row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Content<'a> {
     pub(crate) app: AppId,
@@ -124,7 +124,8 @@ pub(crate) fn push(
     Ok(id)
 }
 
-/// Assigns an id to a push, and stores the push if it is kept. The caller counts its bytes and tells the leader.
+/// Assigns an id to a push, and stores the push if `is_kept` says so. The caller counts its bytes against the app's
+/// quota and tells the leader.
 pub(crate) fn insert(
     txn: &mut Txn<'_>,
     Content { app, kind, size, message }: Content<'_>,
@@ -223,7 +224,8 @@ pub(crate) fn insert(
     })
 }
 
-/// Starts a new push's deadline and ends the fallbacks that it supersedes, unless its waves will do that.
+/// Starts a new push's fallback deadline, and ends the fallbacks of older pushes with its collapse key. If the push has
+/// waves, they do both instead, and only the terminals over their quota get a deadline here.
 fn update_fallbacks(
     txn: &mut Txn<'_>,
     sets: &PushSets,
@@ -254,7 +256,8 @@ pub(super) fn remember(txn: &mut Txn<'_>, app: AppId, call: &IdempotencyKey, pus
     txn.insert(keys::idempotency(app, &call.key), &first);
 }
 
-/// Handles the newest push id when no push is stored under it, and returns an empty pending set.
+/// Skips a push id under which nothing is stored: advances `oldest_push` past the newest id if that is also the oldest.
+/// Returns an empty set of pending terminals.
 pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     if txn.head.oldest_push == txn.head.last_push {
         txn.head.oldest_push += 1;
@@ -262,7 +265,9 @@ pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     TerminalSet::new()
 }
 
-/// Puts a stored push into its queues. Returns the same as [`store`].
+/// Puts a new push into the expiry and release queues, stores its audience unless that is resolved later, and, unless
+/// the push has waves, applies opt-outs. Like [`store`], returns the pending terminals and whether the push has older
+/// ones to replace.
 fn begin(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

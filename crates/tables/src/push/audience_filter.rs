@@ -1,5 +1,5 @@
 //! Filters an audience at the moment of release. Terminals that have opted out are dropped, and so are terminals that a
-//! late audience has stopped selecting.
+//! *late* audience (one that is evaluated at release, not at acceptance) no longer selects.
 
 use cluster_proto::{
     AppId, Audience, DropReason, PushId, PushKind, State, TerminalSet, limits::SMALL_AUDIENCE_MAX,
@@ -17,14 +17,16 @@ use crate::{
     terminal::{categories, opt_out},
 };
 
-/// Resolves the late audience of a push. It is passed in, because the `audience` domain depends on this one.
+/// A function that resolves the late audience of a push. It is passed in to avoid a cycle, because the `audience`
+/// module depends on `push`.
 pub(crate) type Resolve = fn(&mut Txn<'_>, PushId, &Audience, Matching) -> Result<Resolved, StoreError>;
 
 /// Which terminals of a late audience to resolve.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Matching {
     Now,
-    /// Also those that may match once the pushes that the audience names have reached them.
+    /// The terminals that match now, and those that may match once the pushes that the audience refers to have reached
+    /// them.
     Eventually,
 }
 
@@ -51,7 +53,9 @@ impl AudienceFilter {
         if !filter.awaits_audience {
             return Ok(Self { ignores_opt_out, meant: Some(meant.any) });
         }
-        // A stored audience cannot grow, and a reminder may begin in the east before its campaign has reached the west.
+        // A stored audience cannot grow, so a push at a local time also stores the terminals that may match later. For
+        // example, a reminder may begin in eastern zones before the campaign that it refers to has reached western
+        // ones.
         let has_local_time = localized::row(txn, sets)?.is_some_and(|row| row.local_time.is_some());
         let eventual =
             has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
@@ -92,7 +96,8 @@ impl AudienceFilter {
     }
 }
 
-/// Removes unmatched terminals over their quota. They would be dropped before any filter, and so be handed over.
+/// Removes from `audience` the terminals that are over their quota and not in `matching`. Storing the audience would
+/// drop them before any filter runs, so they would be handed over although the audience does not select them.
 fn without_unmatched_over_quota(
     txn: &mut Txn<'_>,
     app: AppId,

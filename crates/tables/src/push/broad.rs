@@ -37,7 +37,7 @@ use crate::{
 /// check by every terminal of the block.
 const ALWAYS_SPARSE: u64 = 16;
 
-/// The maximum number of pending terminals in a sparse block: 1 in 64.
+/// The maximum number of pending terminals in a sparse block, which is 1/64 of a block.
 const SPARSE_MAX: u64 = 1_024;
 
 /// Returns whether the pending terminals of a block should have rows of their own, rather than one for the block.
@@ -112,7 +112,8 @@ impl Index {
     }
 }
 
-/// Writes the sets of a new push, and returns its counts. Here and below, `value` is the value of its owed rows.
+/// Writes the sets and owed rows of a new push, and returns its terminal counts by state code. Throughout this module,
+/// `value` is the value to store in the push's owed rows.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     index: Index,

@@ -1,6 +1,6 @@
 //! Decides what depends on the user when a push is released: the variant, and whether a frequency cap stops the push.
 //!
-//! That reads the user of each terminal, so a large audience is released in steps.
+//! These decisions read the user of each terminal, so a large audience is released in steps.
 
 use cluster_proto::{DropReason, State, TerminalNo, rows::AudienceRow, sending::Cap, variant::VariantsRow};
 use roaring::RoaringBitmap;
@@ -12,7 +12,7 @@ use crate::{
     terminal::{categories, users::column},
 };
 
-/// A step spends this part of an entry's budget on reading users. Apply depends on this.
+/// A step of a release may spend 1/`BUDGET_PART` of a log entry's budget on reading users. Apply depends on this.
 const BUDGET_PART: u32 = 8;
 
 /// The variants of a push, and the current caps of its category.
@@ -61,8 +61,8 @@ impl ByUser {
         Ok(None)
     }
 
-    /// Gives terminals the variants of their persons, and counts the push under the caps. Returns those that are held out,
-    /// and those that are capped.
+    /// Assigns each terminal its user's variant, and counts the push against the user's frequency caps. `persons` pairs
+    /// each terminal number with a user number. Returns the terminals in a holdout variant, and those that a cap stops.
     pub(crate) fn decide(
         &self,
         txn: &mut Txn<'_>,
@@ -74,7 +74,8 @@ impl ByUser {
         Ok((held_out, caps::admit(txn, (push.row.app, push.id), &self.caps, &persons)?))
     }
 
-    /// Gives the terminals of a wave their variants, drops those that get nothing, and returns the others.
+    /// Assigns variants to the terminals of a wave, drops those in a holdout variant or at a frequency cap, and returns
+    /// the others.
     pub(super) fn pass(
         &self,
         txn: &mut Txn<'_>,

@@ -1,7 +1,7 @@
 //! Lists an app's campaigns by their newest pushes.
 //!
-//! The search walks back through the labelled pushes of all apps, and reports each label at the app's newest push with
-//! it. So the order costs apply nothing, and a push id is all that a later page needs.
+//! The search scans the labelled pushes of all apps, newest first, and reports each label on reaching the app's newest
+//! push with that label. So apply maintains no index for this order, and a push id suffices as the page cursor.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -26,13 +26,13 @@ const LABELS_MAX: usize = 10_000;
 pub struct FoundCampaigns {
     /// Each campaign's newest push and label, newest first.
     pub campaigns: Vec<(PushId, PushLabel)>,
-    /// The last push that was examined, unless no other is left.
+    /// The `before` argument for the next page, or `None` if this is the last page.
     pub next: Option<PushId>,
 }
 
 impl Tables {
-    /// Returns the campaigns whose newest push is older than `before`, optionally only those with one label key. Stops
-    /// after the push that brings them to `limit`. Does not delay commits.
+    /// Returns the campaigns whose newest push is older than `before`, optionally only those with `label_key`. Stops
+    /// once it has `limit` campaigns, but includes all labels of the last push. Does not delay commits.
     pub fn find_campaigns(
         &self,
         app: AppId,
@@ -76,7 +76,8 @@ impl Tables {
     }
 }
 
-/// Adds the campaigns of which only the totals are left, and shortens the page again.
+/// Adds the campaigns whose pushes are all purged but whose totals remain, and then cuts the page back to `limit`
+/// campaigns, keeping all those of the last push.
 fn add_purged(
     tables: &Snapshot<'_>,
     app: AppId,

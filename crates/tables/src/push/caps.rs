@@ -1,4 +1,5 @@
-//! Counts the pushes that are released to each [person](column::persons) under the frequency caps of their categories.
+//! Enforces the frequency caps of categories, by counting the pushes that are released to each
+//! [person](column::persons): a user, or a terminal that has no user.
 //!
 //! A cap of N gives each person N *places*. A push takes a free one, which becomes free again after the cap's period.
 //! Each place is a set of persons, so a push to millions changes few rows.
@@ -57,7 +58,8 @@ impl Tables {
         })
     }
 
-    /// Returns the app with the place that has been due to become free the longest at `now_ms`, and that time.
+    /// Returns the earliest time, up to `now_ms`, at which a counted push was due to stop counting against a frequency
+    /// cap, and the app of that cap.
     pub fn caps_due(&self, now_ms: u64) -> Option<(u64, AppId)> {
         self.ask(|view| {
             let all =
@@ -74,7 +76,8 @@ impl Tables {
     }
 }
 
-/// Counts a push for the persons of some terminals, unless an earlier wave has. Returns the terminals that are capped.
+/// Counts a push against `caps` for each user, unless an earlier wave has counted it. `persons` pairs each terminal
+/// number with a user number. Returns the terminals whose users are already at a cap; the push is not counted for them.
 pub(crate) fn admit(
     txn: &mut Txn<'_>,
     (app, push): (AppId, PushId),
@@ -124,8 +127,8 @@ fn due(
     Ok(found)
 }
 
-/// Returns those of a block's `persons` who have taken as many places as one of the caps allows. That includes the
-/// places of a cap that was higher before.
+/// Returns the user numbers in `persons`, all of one block, that have reached any of `caps`. If a cap was lowered, the
+/// pushes that were counted under the higher cap still count.
 fn at_any_cap(
     tables: &impl Read,
     app: AppId,

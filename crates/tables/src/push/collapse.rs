@@ -61,7 +61,8 @@ impl Tables {
         self.ask(|view| to_collapse(view, by, limit))
     }
 
-    /// Returns up to `limit` pushes after `after` that are replaced or taken back for a pending terminal, in id order.
+    /// Returns up to `limit` pushes after `after`, in id order, that must no longer be handed to some pending terminal:
+    /// a newer push has replaced them there, or `PushSets::take_back` has stopped them.
     pub fn collapsing_after(&self, after: PushId, limit: usize) -> Vec<PushId> {
         self.ask(|view| collapsing(view, after, limit))
     }
@@ -72,7 +73,8 @@ impl Tables {
     }
 }
 
-/// Replaces older `pushes` with `by`. Each of them comes with the terminals that have it in flight.
+/// Replaces older `pushes` with `by`. Each of them comes with the terminals that have it in flight. `released` and
+/// `next` are those of the `ToCollapse` from which the leader built the command.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     by: PushId,
@@ -91,8 +93,9 @@ pub(crate) fn replace(
             let same_key = old.row.options.collapse_key == new.row.options.collapse_key;
             if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
                 let mut terminals = newer.replaces(txn, &old)?;
-                // Quiet hours may hold the newer push whenever the terminal connects. Only apply spares these
-                // terminals, so that `in_flight` covers them even if their hours have been removed since the proposal.
+                // Terminals with quiet hours keep the older push, because the newer one may be delayed whenever they
+                // connect. They are excluded here and not in the leader's proposal, so that `in_flight` covers them
+                // even if their quiet hours have been removed since the proposal.
                 if may_be_held_instead(txn, &old, new.row.options.urgent) {
                     terminals -= quiet::with_hours(txn, old.row.app, &terminals)?;
                 }
@@ -108,12 +111,12 @@ pub(crate) fn replace(
     Ok(Applied::Done)
 }
 
-/// Returns whether quiet hours could hold a newer push, but not the one that it replaces.
+/// Returns whether quiet hours could delay a newer push but not `older`, because only `older` is urgent.
 pub(super) fn may_be_held_instead(txn: &Txn<'_>, older: &PushSets, is_newer_urgent: bool) -> bool {
     txn.level() >= Level::V0_4 && txn.agreed.has_quiet_hours && older.row.options.urgent && !is_newer_urgent
 }
 
-/// Returns up to `limit` marked pushes, in id order.
+/// See `Tables::collapses`.
 fn marked(tables: &impl Read, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let found = tables.keys(&keys::collapses(), limit)?;
     Ok(found.iter().filter_map(|key| keys::push_of(key)).collect())
@@ -132,7 +135,8 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
     let gets = &newer.gets;
     let mut found = BTreeSet::new();
     let (mut looked_at, mut last) = (0, None);
-    // Replacing a broad push changes its sets in every block, and the rows of up to one terminal in 64.
+    // An older broad push counts as this many rows against `limit`, because replacing it changes its sets in every
+    // block, and the owed rows of up to one terminal in 64.
     let rows_per_broad = 1 + gets.len() as usize / 256;
     // A small push scans the index rows of its own terminals and of broad pushes. A broad push scans all of the key.
     let prefixes: Vec<_> = match &new.row.audience {
@@ -150,7 +154,8 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
         tables.scan(&begin, keys::prefix_end(&prefix), &mut |row, _| {
             let (no, push) =
                 keys::collapse_key_of(row).ok_or_else(|| StoreError::damaged("collapse key", row))?;
-            // A long series of scheduled pushes must not take one command each.
+            // An unreleased broad push cannot be replaced, and counts as one row. Otherwise a long series of scheduled
+            // pushes would take one command each.
             let is_broad = no == BROAD && !(newer.follows_release && is_unreleased(tables, push)?);
             if newer.may_replace(push) && (is_broad || gets.contains(no.0)) {
                 found.insert(push);
@@ -188,7 +193,7 @@ struct Newer<'a> {
     gets: RoaringBitmap,
     /// Whether pushes are ordered by their release, instead of their acceptance.
     follows_release: bool,
-    /// The push's first and last id in that order.
+    /// The first and last id under which the push is released. Both are its own id unless `follows_release`.
     first: PushId,
     last: PushId,
 }
@@ -205,7 +210,7 @@ impl<'a> Newer<'a> {
         other < self.last && other != self.push.id
     }
 
-    /// Returns the pending terminals of `other` for which it is the older push.
+    /// Returns the pending terminals of `other` for which this push replaces it.
     fn replaces(&self, tables: &impl Read, other: &PushSets) -> Result<RoaringBitmap, StoreError> {
         let pending = other.pending_of(tables, &self.gets)?;
         if !self.follows_release || pending.is_empty() {
@@ -231,7 +236,8 @@ impl<'a> Newer<'a> {
     }
 }
 
-/// Returns the terminals that have the push or may still get it. All others keep the older push.
+/// Returns the terminals for which `push` replaces older pushes: those to which it is released, and that have it or may
+/// still get it.
 fn gets(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     let mut gets = RoaringBitmap::new();
     // A user who got the newer push on another device has no use for the older one.

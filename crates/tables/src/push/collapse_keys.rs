@@ -31,7 +31,8 @@ impl Keyed<'_> {
     }
 }
 
-/// Marks a new push if the index has older ones, and returns whether it did. Must precede indexing the new push.
+/// Marks a new push as having older ones to replace if the index has any, and returns whether it did. `small` lists the
+/// terminals of a small push, and is empty for a broad one. Must be called before the new push is indexed.
 pub(super) fn mark(
     txn: &mut Txn<'_>,
     of: Keyed<'_>,
@@ -58,7 +59,8 @@ pub(super) fn mark_again(txn: &mut Txn<'_>, push: PushId, released: u64) {
     txn.put(keys::collapse(push), &CollapseRow { after: None, released });
 }
 
-/// Returns the pending terminals for which `push` is replaced or taken back. They may have it in flight.
+/// Returns the pending terminals that must not be handed `push`, because a newer push has replaced it or
+/// `PushSets::take_back` has stopped it. They may have it in flight.
 pub(super) fn replaced_for(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
     let key = keys::collapsing(push);
     let set = tables.get(&key)?.map(|bytes| value::decode_set(&key, &bytes)).transpose()?;

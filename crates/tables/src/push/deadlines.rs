@@ -22,10 +22,11 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The slice of a listed deadline that waits for the end of its push's release.
+/// A sentinel for the `slice` of a deadline that has its own list of terminals. It means that the deadline waits for
+/// the end of its push's release.
 pub(crate) const AFTER_RELEASE: Slice = Slice::Buckets { from: 0, to: 0 };
 
-/// Returns a push's row, without a read in a cluster that never used fallbacks.
+/// Returns a push's fallback row, if it has one. Reads nothing in a cluster that has never used fallbacks.
 pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<FallbackRow>, StoreError> {
     if txn.agreed.has_fallbacks { txn.read(&keys::fallback(push)) } else { Ok(None) }
 }
@@ -59,7 +60,7 @@ pub(super) fn start_for_missed(
     missed: &RoaringBitmap,
 ) -> Result<(), StoreError> {
     if row(txn, push.id)?.is_some() {
-        // One for each block, because every step of a deadline reads its whole list.
+        // Each block gets its own deadline, because every step of a deadline reads its whole list of terminals.
         for (_, part) in by_block(missed) {
             queue(txn, push, Slice::All, Some(part.into()), false)?;
         }
@@ -67,23 +68,25 @@ pub(super) fn start_for_missed(
     Ok(())
 }
 
-/// Must be called when a push with a plan gets its audience. The deadline is postponed until the release has ended.
+/// Starts a deadline for the terminals that were dropped for being over their quota, and so are in no wave. It is
+/// postponed until the release has ended. Must be called when a push with a plan gets its audience.
 pub(super) fn start_for_over_quota(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, None, true) } else { Ok(()) }
 }
 
-/// Starts the deadline of the users that a new push names.
+/// Starts the deadline of the users that a new push names by alias. `numbers` has a stand-in terminal number for each.
 pub(crate) fn start_for_names(
     txn: &mut Txn<'_>,
     push: &PushSets,
     numbers: TerminalSet,
 ) -> Result<(), StoreError> {
-    // At a local time, each user waits for their own zone instead.
+    // For a push at a local time, each user waits for their own zone instead of the end of the release.
     let slice = if super::local_time::of(txn, push)?.is_some() { Slice::All } else { AFTER_RELEASE };
     queue(txn, push, slice, Some(numbers), false)
 }
 
-/// Must be called before a push expires. If it is held, the users that it names are not handed over.
+/// If the push is held, keeps the users that it names by alias from being handed over, by setting their count to 0.
+/// Must be called before a push expires.
 pub(super) fn stop_names_if_held(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::fallback_per_user(push.id);
     if push.is_held() && txn.agreed.has_rules && txn.get(&key)?.is_some() {
@@ -102,7 +105,7 @@ fn queue(
     queue_selected(txn, push, (slice, list), is_for_over_quota, None)
 }
 
-/// Starts a further deadline for terminals that were handed over, but not posted.
+/// Starts another deadline for terminals that were handed over, but not yet posted to the webhook.
 pub(crate) fn reopen(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -146,7 +149,8 @@ fn queue_selected(
     Ok(())
 }
 
-/// Gives some terminals of a deadline a later one, and returns its ordinal. The caller writes `row`.
+/// Queues a new deadline at `due_ms` for some `terminals` of `deadline`, and returns its ordinal. The caller must write
+/// `row`.
 pub(crate) fn postpone(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -163,7 +167,7 @@ pub(crate) fn postpone(
     ordinal
 }
 
-/// Removes the rows that accompany a deadline.
+/// Deletes a deadline's list of terminals and its `outage_waits` row, if it has such a list.
 pub(crate) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
     if deadline.is_listed {
         txn.delete(keys::deadline_terminals(deadline.push, deadline.ordinal));
@@ -182,7 +186,7 @@ pub(crate) fn hold(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError>
     Ok(())
 }
 
-/// Must be called when a push has no open deadline left.
+/// Removes a push from the index of open deadlines by collapse key. Must be called when it has no open deadline left.
 pub(crate) fn unindex(txn: &mut Txn<'_>, push: &PushSets) {
     index_keys(push).into_iter().for_each(|key| txn.delete(key));
 }

@@ -1,5 +1,5 @@
-//! Stores the usual push of a bundle, which is pending for all of its few terminals, without building its row first. The
-//! tables change exactly as by [`super::accept::insert`].
+//! A fast path for the most common bundled push: one that is pending for all of its few terminals. It is stored without
+//! building a `PushRow` first. The tables change exactly as by [`super::accept::insert`].
 
 use cluster_proto::{
     LeaderMs, Level, PushHead, State,
@@ -23,8 +23,9 @@ use crate::{
     terminal::categories,
 };
 
-/// Returns `None`, and changes nothing, for any other push. No opt-out must match the audience, which must have at most
-/// [`DIRECT_TARGETS_MAX`] terminals.
+/// Stores a push in the open bundle, and returns its head. Returns `None` and changes nothing if the audience is empty,
+/// a terminal is over its quota, or the push needs rows outside the bundle. The audience must have at most
+/// [`DIRECT_TARGETS_MAX`] terminals, and no opt-out may apply to any of them.
 #[inline(always)]
 pub(crate) fn insert(
     txn: &mut Txn<'_>,

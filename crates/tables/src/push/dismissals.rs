@@ -1,6 +1,8 @@
-//! Queues the notices that tell some of a push's terminals to stop showing it. Edges read them as [recalls](super::recalls).
+//! Queues the notices that tell some of a push's terminals to stop showing it. Edges read them as
+//! [recalls](super::recalls).
 //!
-//! A notice serves only the terminals that stay connected, so it is kept briefly. The others ask when they return.
+//! A notice serves only the terminals that stay connected, so it is kept briefly. Other terminals ask about the pushes
+//! that they show when they reconnect.
 
 use cluster_proto::{PushId, TerminalSet, enough::DismissalRow};
 use roaring::RoaringBitmap;
@@ -14,7 +16,8 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// Far longer than an edge without a link keeps its connections while the log grows. Apply depends on this.
+/// How long a notice is kept. This is far longer than an edge without a link keeps its connections while the log grows.
+/// Apply depends on this.
 const KEPT_MS: u64 = 3_600_000;
 
 /// Queues a notice for those of `terminals` to which the push has been released.
@@ -25,14 +28,15 @@ pub(super) fn queue(txn: &mut Txn<'_>, push: &PushSets, terminals: &RoaringBitma
     let parts = push.by_wave(txn, terminals)?.into_iter().filter(|(_, part)| !part.is_empty());
     let by_wave: Vec<_> = parts.map(|(wave, part)| (wave, TerminalSet::from(part))).collect();
     if !by_wave.is_empty() {
-        // Each notice takes a position of its own, so that a page can end after any of them.
+        // Each notice gets a command number of its own, so that a page of recalls can end after any notice.
         txn.head.commands += 1;
         txn.put(keys::dismissal(txn.head.commands, push.id), &DismissalRow { at_ms: txn.now_ms(), by_wave });
     }
     Ok(())
 }
 
-/// Removes up to `limit` of the oldest notices, as long as they are outdated or their pushes are purged.
+/// Removes up to `limit` of the oldest notices. Stops at the first that is younger than `KEPT_MS` and whose push is not
+/// purged.
 pub(super) fn trim(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
     if !txn.agreed.has_enough {
         return Ok(());

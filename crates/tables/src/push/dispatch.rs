@@ -54,7 +54,8 @@ impl Tables {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut found = Vec::new();
             for id in ids {
-                // Only a terminal's QoS 1 or 2 message can be larger, and a step must not read many of those.
+                // A larger message can only be a terminal's QoS 1 or 2 PUBLISH. Skipping it unread keeps one call from
+                // reading many large payloads.
                 let may_have_qos_0 = |push: &PushSets| push.row.size <= MQTT_PACKET_LEN_DEFAULT as u64;
                 let push = PushSets::open(view, id)?.filter(may_have_qos_0);
                 let message = push.map(|push| push.message(view)).transpose()?.flatten();
@@ -87,7 +88,7 @@ impl Tables {
         .unwrap_or_default()
     }
 
-    /// Returns whether quiet hours hold a push or wave: it is from a back-end, and not urgent.
+    /// Returns whether quiet hours apply to a push or wave, which they do if it is from a back-end and not urgent.
     pub fn obeys_quiet_hours(&self, push: PushId) -> bool {
         self.ask_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
     }
@@ -160,7 +161,8 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         of: push.id,
         accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
         message: Arc::new(message),
-        // Terminals for which the push is replaced or taken back must not be handed it again.
+        // Leave out the terminals for which the push is replaced or otherwise stopped: they must not be handed it
+        // again.
         pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         is_whole_audience: false,
         shown,

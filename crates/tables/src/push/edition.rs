@@ -14,7 +14,8 @@ use crate::{
     terminal::profile,
 };
 
-/// What a terminal got or, if it is in no wave, would get with its current profile.
+/// The text and times of a localized push for one terminal. If the push is not released to the terminal yet, they
+/// follow from its current profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edition {
     /// The message with the terminal's text.
@@ -33,12 +34,13 @@ impl Tables {
         self.ask_push(push, localized::row).flatten().is_some()
     }
 
-    /// Returns `None` unless the push is localized.
+    /// Returns the text and times of a push for terminal `no`, or `None` if the push is not localized.
     pub fn edition(&self, push: PushId, no: TerminalNo) -> Option<Edition> {
         self.ask_push(push, |view, push| edition(view, push, no, None))?
     }
 
-    /// Like [`Self::edition`], for the user for whom `no` was handed over, in the language of that user's profile.
+    /// Like [`Self::edition`], but with the language and time zone of `profile`, which belongs to the user for whom
+    /// `no` was handed over.
     pub fn user_edition(&self, push: PushId, no: TerminalNo, profile: &Profile) -> Option<Edition> {
         self.ask_push(push, |view, push| edition(view, push, no, Some(profile)))?
     }

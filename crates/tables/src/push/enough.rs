@@ -1,4 +1,5 @@
-//! Lets the first device of a user settle a push for the user's other devices.
+//! Implements the push option `enough`: once one device of a user has acknowledged or opened a push, as the option
+//! specifies, the push is settled for the user's other devices.
 //!
 //! This happens in the log entry that records the first device's receipt, so it needs no hint, and no later pull, wave
 //! or wake includes the others. The push is [taken back](super::take_back) from them, and they are told to
@@ -42,12 +43,13 @@ const FEW_RECEIPTS: usize = 16;
 const ROWS_PER_RECEIPT: usize = 6;
 
 impl Tables {
-    /// Returns the receipt that is enough, if the push has this option.
+    /// Returns the push's `enough` option: the receipt from one device that settles it for the user's other devices.
     pub fn enough(&self, push: PushId) -> Option<Enough> {
         self.ask(|view| if view.agreed.has_enough { read(view, &keys::enough(push)) } else { Ok(None) })
     }
 
-    /// Returns whether another device of this terminal's user was enough.
+    /// Returns whether the push is dismissed for this terminal, because another device of its user met the push's
+    /// `enough` option.
     pub fn is_dismissed(&self, push: PushId, no: TerminalNo) -> bool {
         let has_enough = self.view().agreed.has_enough;
         has_enough
@@ -59,7 +61,7 @@ impl Tables {
     }
 }
 
-/// Gives a new push the option. The push must not be stored in a bundle.
+/// Stores the `enough` option of a new push. The push must not be stored in a bundle.
 pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, enough: Enough) {
     if !std::mem::replace(&mut txn.agreed.has_enough, true) {
         txn.put(keys::has_enough(), &());
@@ -67,7 +69,8 @@ pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, enough: Enough) {
     txn.put(keys::enough(push), &enough);
 }
 
-/// Removes the rows of a purged push, and returns how many sets it had.
+/// Deletes the `enough` option of a purged push, with its wake sets and index rows. Returns roughly how many sets and
+/// index rows there were.
 pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     if !txn.agreed.has_enough || txn.get(&keys::enough(push.id))?.is_none() {
         return Ok(0);
@@ -87,17 +90,19 @@ struct Receipts {
     delivered: RoaringBitmap,
 }
 
-/// Acts on the receipts of the current entry. Must be called before they are written to the receipt streams.
+/// For each receipt of the current entry that meets its push's `enough` option, dismisses the push on the user's other
+/// devices. Must be called before the receipts are written to the receipt streams.
 pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if !txn.agreed.has_enough {
         return Ok(());
     }
     let by_push = receipts_of_entry(txn)?;
-    // Removing more than is added keeps the queue short between purges.
+    // Removing more notices than are added keeps the queue of dismissals short between purges.
     dismissals::trim(txn, 2 * by_push.len())?;
     for (id, receipts) in by_push {
         let Some(push) = PushSets::open_whole(txn, id)? else { continue };
-        // A delivery that was under way may have arrived after its notice.
+        // A push that was in flight may have reached a terminal after its dismissal notice, which must then be
+        // repeated.
         let late = WakeSet::Dismissed.among(txn, id, &receipts.delivered)?;
         let queue = QueueId::Pushes(push.row.app);
         // A receipt must not overtake a deferred one, which may be that of the user's first device.
@@ -139,7 +144,8 @@ fn split_at(mut terminals: RoaringBitmap, len: usize) -> (RoaringBitmap, Roaring
     (now, terminals)
 }
 
-/// Dismisses the other devices of the users of `enough`, and repeats the notice for the `late` ones.
+/// Dismisses the push on the other devices of the users of the terminals in `enough`. Also repeats the dismissal notice
+/// for the terminals in `late`, which acknowledged the push after it was dismissed for them.
 fn dismiss_others(
     txn: &mut Txn<'_>,
     mut push: PushSets,
@@ -183,13 +189,14 @@ fn receipts_of_entry(txn: &Txn<'_>) -> Result<BTreeMap<PushId, Receipts>, StoreE
     Ok(by_push)
 }
 
-/// Returns the `candidates` that are the first of their users, and those users' other devices in the audience.
+/// Returns the `candidates` that are the first device of their user to meet the `enough` option, and those users' other
+/// devices in the audience.
 fn split_users(
     tables: &impl Read,
     push: &PushSets,
     candidates: RoaringBitmap,
 ) -> Result<(RoaringBitmap, RoaringBitmap), StoreError> {
-    // The receipt of a terminal that has changed hands says nothing about either user.
+    // Ignore terminals whose user has changed since the release: their receipts say nothing about either user.
     let candidates = Recipients::of(tables, push, undecided(tables, push.id, candidates)?)?.current;
     let mut first_by_user: BTreeMap<String, u32> = BTreeMap::new();
     for no in candidates {
@@ -206,7 +213,8 @@ fn split_users(
     Ok((first, others))
 }
 
-/// A terminal keeps its first role, so two devices never dismiss each other.
+/// Returns the terminals in `set` that are neither their user's first device nor dismissed. A terminal never changes
+/// between those roles, so two devices never dismiss each other.
 fn undecided(tables: &impl Read, push: PushId, mut set: RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
     for role in [WakeSet::First, WakeSet::Dismissed] {
         let decided = role.among(tables, push, &set)?;
@@ -230,8 +238,8 @@ pub(crate) fn in_audience(
     Ok(found)
 }
 
-/// Returns those of `terminals` that need no fallback. `reached` selects them from a set by their own receipts. If one
-/// device is enough, the receipts of their users' other devices count too.
+/// Returns those of `terminals` that need no fallback. `reached` filters a set down to the terminals whose own receipts
+/// make it unnecessary. If the push has the `enough` option, the receipts of their users' other devices count too.
 pub(crate) fn reached_on_any_device(
     tables: &impl Read,
     push: &PushSets,

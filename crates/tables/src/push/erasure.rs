@@ -45,7 +45,9 @@ impl<'a> UserFilter<'a> {
         Ok(Self { alias, devices, related })
     }
 
-    /// Returns `None` unless a push was for this user. Otherwise returns the user's device that got furthest, if any.
+    /// Returns `None` unless the push was for this user. Otherwise returns the user's device with the best state
+    /// (delivered, then sent, then pending), or `Some(None)` if the audience named the user but had none of their
+    /// devices.
     pub(super) fn device_in(
         &self,
         tables: &impl Read,
@@ -66,7 +68,7 @@ impl<'a> UserFilter<'a> {
         }
         let provenance = if push.row.kind == PushKind::Identity { push.provenance(tables)? } else { None };
         let Some(provenance) = provenance.filter(|it| self.is_named(it)) else { return Ok(None) };
-        // An earlier user with this name may be erased.
+        // The push may have been for an earlier, erased user with the same alias.
         let is_namesake = match Erased::of(tables, push.row.app)? {
             Some(erased) => erased.has_user(tables, push.id, self.alias)?,
             None => false,
@@ -83,7 +85,7 @@ impl<'a> UserFilter<'a> {
         }
     }
 
-    /// Returns whether the name stands only below a `not`.
+    /// Returns whether the audience expression names the user's alias only inside a `not`.
     fn is_only_excluded(&self, provenance: &Provenance<'_>) -> bool {
         let WrittenAudience::Text(written) = &provenance.request.audience else { return false };
         fabric_core::audience::parse(&written.text).is_ok_and(|audience| {

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::storage::{error::StoreError, txn::Txn};
 
-/// Returns the pending terminals, and whether older pushes must be replaced.
+/// Stores `audience` and its index rows. Returns the pending terminals, and whether the push has older ones with its
+/// collapse key to replace.
 pub(super) fn store(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

@@ -8,9 +8,9 @@
 //! | from 4 | is refused | is stored |
 //! | from 5 | | is dropped |
 //!
-//! The first step leaves room for the messages that publishers send before they notice the delay, and the second for
-//! wills, which nobody could refuse. Only the refusal keeps acknowledged messages from being dropped: the delay is advice
-//! to the edge, and is lost with a link.
+//! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The range from
+//! 4 to 5 leaves room for wills, which cannot be refused. Only the refusal keeps acknowledged messages from being
+//! dropped: the delay is advice to the edge, and is lost with a link.
 
 use cluster_proto::{
     AppId, PushId, TerminalNo,
@@ -35,12 +35,13 @@ use crate::{
 const REFUSED_FROM: u64 = 4;
 const DROPPED_FROM: u64 = 5;
 
-/// The delay of an acknowledgement just before messages are refused, and of a refusal. Clients commonly wait 10 s or more.
+/// The longest delay of an acknowledgement for a full backlog, reached just before messages are refused. A refusal is
+/// delayed this long too. Clients commonly wait 10 s or more.
 pub const FULL_DELAY_MS_MAX: u16 = 5_000;
-/// The number of different delays, which bounds the frames for one bundle.
+/// The number of distinct delays, which bounds the number of frames that answer one bundle.
 const DELAY_STEPS: u64 = 32;
 
-/// The subscribers for which a push must wait.
+/// The subscribers with full backlogs, and the delay that they cause to the publisher's acknowledgement.
 #[derive(Debug, Default)]
 pub(crate) struct Awaited {
     full: Vec<TerminalNo>,
@@ -48,8 +49,9 @@ pub(crate) struct Awaited {
 }
 
 impl Awaited {
-    /// Finds the full backlogs among the subscribers of a topic push with QoS 1 or 2, in an app that waits. A subscriber
-    /// that has asked only for QoS 0 holds up nobody.
+    /// Finds the full backlogs among the subscribers of a topic push with QoS 1 or 2, in an app with
+    /// `--when-full wait`. Refuses the push if a backlog has reached `REFUSED_FROM` times the limit. Ignores
+    /// subscribers with only QoS 0.
     pub(crate) fn find(
         txn: &mut Txn<'_>,
         app: AppId,
@@ -64,7 +66,7 @@ impl Awaited {
         for no in audience.any.iter().filter(|no| !audience.marked.contains(*no)) {
             let mut owed = u64::from(owed_count::get(txn, no)?);
             if owed >= limit && deferred::is_cut_off(txn, &txn.agreed, no)? {
-                // Most of them are about to be settled.
+                // Most of the pushes that a cut-off terminal is owed are about to be settled.
                 owed = owed.saturating_sub(refused_from);
             }
             if owed >= refused_from {
@@ -79,7 +81,8 @@ impl Awaited {
         Ok(Ok(awaited))
     }
 
-    /// Records that the push was accepted, for [`crate::Tables::delays`]. A back-end's call is not delayed.
+    /// Records the delay of an accepted push's acknowledgement, for [`crate::Tables::delays`]. A back-end's call is not
+    /// delayed.
     #[inline]
     pub(crate) fn delay(
         &self,
@@ -96,13 +99,14 @@ impl Awaited {
     }
 }
 
-/// The delay grows with the square, so that it is fine enough for a fast subscriber and long enough for a slow one.
+/// Returns the delay for a backlog that is `beyond` pushes over the limit, where `room` pushes over it mean refusal.
+/// The delay grows quadratically, so that its steps are small for a fast subscriber and it is long for a slow one.
 fn delay_ms(beyond: u64, room: u64) -> u16 {
     let step = beyond * DELAY_STEPS / room + 1;
     (u64::from(FULL_DELAY_MS_MAX) * step * step / (DELAY_STEPS * DELAY_STEPS)) as u16
 }
 
-/// Returns whether a small push is dropped for this terminal.
+/// Returns whether this terminal's backlog is so full that a new small push is dropped for it.
 #[inline]
 pub(super) fn is_over_quota(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<bool, StoreError> {
     let (owed, limit) = (u64::from(owed_count::get(txn, no)?), txn.settings().owed_per_terminal_max);
@@ -115,7 +119,8 @@ pub(super) fn is_over_quota(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Re
     Ok(owed >= limit.saturating_mul(room))
 }
 
-/// Counts a push for the reports of full backlogs. The name is read now, because the number may soon be another's.
+/// Counts a delayed, refused or dropped push for the reports of full backlogs. The terminal's id is read now, because
+/// its number may soon be reused.
 pub(super) fn note(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, what: Overflow) -> Result<(), StoreError> {
     let at_ms = txn.now_ms();
     if txn.noted.full_backlogs().count(app, no, what, at_ms) {

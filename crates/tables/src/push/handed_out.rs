@@ -1,7 +1,8 @@
 //! Indexes by push the deliveries that were written to a connection, and that the session will resume.
 //!
 //! Such a delivery may have arrived. So if its push is recalled, expires or is replaced, the terminal settles as sent.
-//! A broad push can have millions, so from level 9 their targets are also in sets.
+//! A broad push can have millions of these deliveries, so from level 9 their targets (terminals or shares) are also
+//! stored as bitmaps.
 
 use cluster_proto::{Level, PushId, TerminalNo};
 use roaring::RoaringBitmap;

@@ -12,10 +12,11 @@ use crate::{
     },
 };
 
-/// Indexing reads a row and its push, and writes one row.
+/// The cost of indexing one owed row: reading it and its push, and writing the index row.
 const ROWS_EACH: usize = 3;
 
-/// Must be called when the cluster reaches level 9.
+/// Starts building the index, and defers what exceeds the entry's budget. Must be called when the cluster reaches level
+/// 9.
 pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if step(txn, &Key::new())?.is_some() {
         deferred::append(txn, QueueId::Cluster, Work::IndexByApp)?;

@@ -112,7 +112,7 @@ pub(crate) fn visit_audience(
 ) -> Result<Result<(), Refusal>, StoreError> {
     let mut pushes = campaign(tables, app, label, PushId(0), PUSHES_IN_AUDIENCE_MAX + 2)?;
     pushes.retain(|push| Some(*push) != own);
-    // Below a `not`, a mistyped label would mean everyone.
+    // Refuse an unknown label, because inside a `not` a mistyped one would select everyone.
     if pushes.is_empty() {
         return Ok(Err(Refusal::UnknownLabel(label.to_string())));
     }

@@ -1,6 +1,7 @@
-//! Remembers which terminals reported a push as displayed or opened after its user had left them.
+//! Remembers which terminals reported a push as displayed or opened after the user that it was released to had signed
+//! out.
 //!
-//! Either user may have caused such a report, so it counts for the terminal but for no user.
+//! The former or the current user may have caused such a report, so it counts for the terminal but for no user.
 
 use cluster_proto::{AppReceipt, Level, PushId, TerminalNo};
 use roaring::RoaringBitmap;
@@ -8,7 +9,8 @@ use roaring::RoaringBitmap;
 use super::{recipients::Recipients, sets::PushSets};
 use crate::storage::{db::Read, error::StoreError, keys, txn::Txn, value::decode_set};
 
-/// Must be called for a terminal's first report of each kind.
+/// Records the report as late if the terminal's user has changed since the push was released to it. Must be called for
+/// a terminal's first report of each kind.
 pub(crate) fn note(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -29,7 +31,7 @@ pub(crate) fn of(tables: &impl Read, push: PushId, what: AppReceipt) -> Result<R
     Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
 }
 
-/// Removes the sets of a purged push that has reports, and its clicks.
+/// Deletes the late reports and the button clicks of a purged push.
 pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
     txn.keys(&keys::clicks(push), usize::MAX)?.into_iter().for_each(|key| txn.delete(key));
     for what in AppReceipt::ALL {

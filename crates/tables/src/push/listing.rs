@@ -1,7 +1,7 @@
 //! Lists and searches an app's pushes, newest first.
 //!
-//! Only labels and scheduled pushes have indexes; other searches scan the rows around the app's pushes. Each call does
-//! a bounded amount of work, and returns where to continue.
+//! Only labels and scheduled pushes have indexes. Other searches scan the id ranges in which the app has pushes. Each
+//! call does a bounded amount of work, and returns where to continue.
 
 use cluster_proto::{
     AppId, AppReceipt, Level, Message, PushId, State, TerminalNo,
@@ -36,7 +36,7 @@ const WORK_OF_A_READ: u64 = 4;
 const WORK_OF_A_BLOCK: u64 = 200;
 const PAYLOAD_BYTES_PER_WORK: u64 = 1_024;
 
-/// The conditions that a push must all meet. Times are log times.
+/// The conditions of a search, all of which a push must meet. Times are log times.
 #[derive(Clone, Debug, Default)]
 pub struct PushQuery {
     /// The app that owns the push.
@@ -91,7 +91,7 @@ pub struct FoundPush {
     pub counts: Counts,
     /// The state of [`PushQuery::terminal`], or of `device`.
     pub state: Option<State>,
-    /// The device of [`PushQuery::user`] that got furthest.
+    /// The device of [`PushQuery::user`] with the best state: delivered, then sent, then pending.
     pub device: Option<TerminalNo>,
     /// The result of [`PushQuery::preview`], or empty.
     pub preview: String,
@@ -201,7 +201,8 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
                 Some(ListKind::Scheduled | ListKind::Held) if self.level >= Level::V0_3 => {
                     let [from, upto] = [oldest, end].map(|id| keys::scheduled(query.app, id));
                     tables.scan_back(&from, upto, &mut |key, _| self.look_up(keys::push_in(key)?))?;
-                    // If the page is complete, this stops at its first push.
+                    // Scan the pushes that are older than the index. If the page is already full, the scan stops at
+                    // once.
                     self.scan(oldest, end.min(scheduled::first_indexed(tables)?))
                 }
                 _ => self.scan(oldest, end),

@@ -27,7 +27,7 @@ impl Tables {
     }
 
     /// Returns the true time at which a push at a local time next reaches a zone that its app uses. Returns `None` if
-    /// its next step may belong to a pace.
+    /// no such zone is left, the release is not waiting, or it is still pacing the terminals of an earlier zone.
     pub fn next_zone_time(&self, push: PushId) -> Option<u64> {
         self.ask_push(push, |view, push| {
             let release = push.row.release.filter(|release| release.phase == ReleasePhase::Waiting);
@@ -60,13 +60,15 @@ pub(crate) fn due_in(
     Ok(local.groups.get(index).map_or(0, |group| txn.agreed.time.log_ms(group.at_ms)))
 }
 
-/// Returns when to look again, if the time has not come yet in any zone that the app uses.
+/// If `local` has not come yet in any zone that the app uses, returns the log time at which it next comes in any zone.
+/// Otherwise returns `None`.
 pub(super) fn idle_until(txn: &Txn<'_>, app: AppId, local: &LocalTime) -> Result<Option<u64>, StoreError> {
     let is_idle = times_in_use(txn, app, local)?.into_iter().all(|at_ms| at_ms > txn.true_ms());
     Ok(next_group_ms(txn, local).filter(|_| is_idle))
 }
 
-/// Like [`follow_zones`], but only postpones. A correction of the clock takes several entries to reach every push.
+/// Like [`follow_zones`], but never moves the expiry earlier. This is needed because a correction of the clock takes
+/// several entries to reach every push.
 pub(super) fn outlast_zones(
     txn: &mut Txn<'_>,
     push: &mut PushSets,
@@ -93,7 +95,7 @@ pub(super) fn follow_zones(
     if after_ms != before_ms {
         push.live_from(txn, before_ms, after_ms)?;
         if of_waves_ms == Some(before_ms) {
-            // These waves shared the push's place in the queue.
+            // The last waves relied on the push's old entry in the expiry queue, so restore it for them.
             txn.put_timer(push.row.app, keys::expiry(before_ms, push.id), &());
         }
     }
@@ -113,7 +115,8 @@ fn times_in_use(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<Vec
     Ok(zones.in_use().filter_map(|index| local.groups.get(index)).map(|group| group.at_ms).collect())
 }
 
-/// Expires the waves whose zones' time to live has ended. Returns whether the rest of the push lives on.
+/// Expires the waves whose zones' time to live has ended. Returns whether the push is at a local time and has not yet
+/// expired as a whole.
 pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
     let Some((local, ttl_ms)) = of(txn, push)? else { return Ok(false) };
     if push.row.release.is_some_and(|release| release.phase != ReleasePhase::Done) {
@@ -138,7 +141,7 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
     let lives_on = txn.now_ms() < push.row.expires_at_ms;
     if lives_on {
         let mut expired = push.pending_of(txn, &expired)?;
-        // A push cannot be taken back from a share, which therefore settles when the whole push expires.
+        // `take_back` does not work for a share, which therefore settles when the whole push expires.
         for no in expired.range(TerminalNo::UNREGISTERED_FIRST.0..).collect::<Vec<_>>() {
             if txn.get(&keys::share(TerminalNo(no)))?.is_some() {
                 expired.remove(no);
@@ -149,17 +152,18 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
     Ok(lives_on)
 }
 
-/// Returns who may have a push at a local time in flight, although the command that expires it does not name them. The
-/// leader may have built that command for one zone's expiry, and handed the push out in other zones afterwards.
+/// Returns the terminals that may have a push at a local time in flight, even if the command that expires it does not
+/// name them. The leader may have built that command for one zone's expiry, and handed the push out in other zones
+/// afterwards.
 ///
-/// Returns nobody for a push from before level 9, for which the leader could not tell who never got it.
+/// Returns none for a push from before level 9, because the leader could not tell which terminals never got it.
 pub(super) fn possible_holders(txn: &Txn<'_>, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     if of(txn, push)?.is_none() || !written::is_complete(txn, push.id)? {
         return Ok(RoaringBitmap::new());
     }
     let released = push.released(txn, &push.whole(txn, State::Pending)?)?;
     let waves = push.waves(txn)?;
-    // These settle as sent anyway.
+    // Terminals whose sessions have an unfinished delivery settle as sent anyway.
     let handed_out = push.handed_out(txn, &waves, &released)?;
     Ok(released - handed_out)
 }

@@ -42,15 +42,17 @@ impl Localized {
         Self { texts, row, variants }
     }
 
-    /// Gives the push the plan that waves need, and returns its whole time to live. With a local time, it lasts from the
-    /// first zone's time until it expires in the last zone.
+    /// Adds a release plan to `options` if it has none, because a localized push needs waves. Returns the options and
+    /// the push's total time to live, which with a local time lasts from the first zone's time to the last zone's
+    /// expiry.
     pub(super) fn plan(&self, txn: &Txn<'_>, mut options: PushOptions) -> (PushOptions, u64) {
         let plan = options.release.get_or_insert(ReleasePlan::IMMEDIATE);
         let mut ttl_ms = self.row.ttl_ms;
         if let Some((first, last)) =
             self.row.local_time.as_ref().and_then(|it| it.groups.first().zip(it.groups.last()))
         {
-            // Always in the future, so that accepting neither releases the push nor evaluates a late audience.
+            // The start is always in the future, so that accepting neither releases the push nor evaluates a late
+            // audience.
             plan.not_before_ms = first.at_ms.max(txn.true_ms() + 1);
             ttl_ms = last.at_ms.saturating_add(ttl_ms).saturating_sub(plan.not_before_ms);
         }
@@ -75,15 +77,17 @@ impl Localized {
     }
 }
 
-/// Returns a push's row, without a read if it has no waves.
+/// Returns a push's `LocalizedRow`, if it is localized. Reads nothing for a push without waves.
 pub(crate) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<LocalizedRow>, StoreError> {
     if push.row.release.is_some() { read(tables, &keys::localized(push.id)) } else { Ok(None) }
 }
 
-/// Removes the rows of a purged push, before those of its waves. Returns how many there were.
+/// Deletes a purged push's translations, variants, wave members and frequency cap records, and returns how many rows
+/// there were. Must be called before the rows of its waves are deleted.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let row = row(txn, push)?;
-    // A cap may be set after a push was accepted, and then counts its later waves and its fallback too.
+    // A push that is not localized may still have rows here: a frequency cap may be set after the push was accepted,
+    // and then counts its later waves and its fallback too.
     if row.is_none() && !(txn.agreed.has_rules && (push.row.release.is_some() || txn.agreed.has_fallbacks)) {
         return Ok(0);
     }

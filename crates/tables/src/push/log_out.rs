@@ -16,9 +16,11 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns a terminal's pending pushes, released or not. Unless `everything`, only those that name it by an alias.
+    /// Returns a terminal's pending pushes, released or not. Unless `everything` is set, returns only those whose
+    /// audience names the terminal by an alias.
     pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
-        // Read the young bundles first: a bundle that is filed in between has its owed rows in the snapshot.
+        // Read the young bundles before taking the snapshot. If a bundle stops being young in between, the snapshot has
+        // its owed rows.
         let young = self.view().young.owed_ids(no).collect();
         self.ask_snapshot(|tables| pending_for(tables, young, no, everything))
     }
@@ -68,7 +70,8 @@ pub(crate) fn may_be_in_flight(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -
         return Ok(false);
     }
     let Some(handed) = txn.handed.as_ref().filter(|handed| handed.terminals.contains(no)) else {
-        // The proposer expected no change of user here, and a concurrent command has made it one.
+        // The command does not say what this terminal was handed: the leader expected no change of user when it
+        // proposed it, and a concurrent command has caused one.
         return Ok(true);
     };
     let waves = push.by_wave(txn, &RoaringBitmap::from([no.0]))?;

@@ -7,7 +7,7 @@ use crate::{
     world::store::Store,
 };
 
-/// A block that is read through the view enters its cache, which shows where it was read.
+/// A block that is read through the view enters the view's cache, so the cache shows whether a read used the view.
 #[test]
 fn the_sets_of_broad_pushes_are_read_for_callers_without_the_lock_of_the_view() {
     let mut store = Store::new();

@@ -1,8 +1,9 @@
-//! Stores the members of waves that were chosen by language or time zone. Those can change, so the choice cannot be
-//! computed again.
+//! Stores the members of waves that were chosen by language or time zone. A terminal's language and zone can change, so
+//! the members cannot be recomputed.
 //!
 //! A wave has one set in each block, keyed by its highest member. The search for a terminal begins at its own number,
-//! and so skips the earlier waves of a paced release. One more set for each block answers for unreleased terminals.
+//! and so skips the earlier waves of a paced release. Each block also has a set of all released terminals, so that an
+//! unreleased terminal needs no search.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ use crate::storage::{
     value::decode_set,
 };
 
-/// Records that terminals get their waves in this step. None of them may be in an earlier wave of the push.
+/// Adds `terminals` to the push's sets of released terminals. None of them may be in an earlier wave of the push.
 pub(super) fn mark_released(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -35,7 +36,7 @@ pub(super) fn mark_released(
     Ok(())
 }
 
-/// Stores a new wave, after [`mark_released`].
+/// Stores the members of a new wave. [`mark_released`] must be called for them first.
 pub(super) fn insert(txn: &mut Txn<'_>, push: PushId, wave: PushId, members: &RoaringBitmap) {
     let mut lasts = RoaringBitmap::new();
     for (_, mut part) in by_block(members) {
@@ -104,7 +105,7 @@ pub(super) fn unreleased(
     Ok(terminals - released(tables, push, terminals)?)
 }
 
-/// Groups those of `terminals` that are in any wave.
+/// Groups `terminals` by the id of their wave, and omits those that are in none.
 pub(super) fn by_wave(
     tables: &impl Read,
     push: PushId,

@@ -17,7 +17,7 @@ use crate::{
     storage::{db::Read, error::StoreError, keys, txn::Txn},
 };
 
-/// A lookup examines this many of the newest small pushes, and as many broad ones.
+/// A lookup examines up to this many of the newest dismissed small pushes, and as many broad ones.
 const EXAMINED_MAX: usize = 16;
 
 impl Tables {
@@ -28,7 +28,7 @@ impl Tables {
     }
 }
 
-/// Must be called when a push is dismissed for `terminals`.
+/// Indexes a push by its collapse key, if it has one. Must be called when the push is dismissed for `terminals`.
 pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, terminals: &RoaringBitmap) {
     let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.level() >= Level::V0_4) else { return };
     if push.is_broad() {
@@ -38,7 +38,7 @@ pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, terminals: &RoaringBitma
     }
 }
 
-/// Removes the rows of a purged push. Returns how many there may have been.
+/// Deletes the index rows of a purged push, and returns an upper bound on their number.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> u64 {
     let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.level() >= Level::V0_4) else { return 0 };
     let entries: Vec<TerminalNo> = match &push.row.audience {

@@ -10,7 +10,7 @@ use crate::{
     storage::{db::Read, error::StoreError, txn::Txn},
 };
 
-/// A release that was not finished where the data ends.
+/// A release that was unfinished at the end of the restored data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfinished {
     /// The name of its app.
@@ -21,9 +21,9 @@ pub struct Unfinished {
     pub due_ms: u64,
     /// When the push expires, as a true time.
     pub expires_ms: u64,
-    /// Terminals that it was released to.
+    /// The number of terminals to which the push was released.
     pub released: u64,
-    /// Terminals in its audience.
+    /// The number of terminals in the push's audience.
     pub audience: u64,
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn hold(txn: &mut Txn<'_>) -> Result<Vec<PushId>, StoreError> {
         if sets.row.release.is_some_and(|release| release.due_ms > txn.now_ms()) {
             break;
         }
-        // A push at a local time is also due in the zones where it has nobody.
+        // A push at a local time also becomes due in zones where it has no terminals, which is no reason to hold it.
         if let Some((local, _)) = local_time::of(txn, &sets)?
             && let Some(due_ms) = zone_steps::nobody_due_until(txn, &sets, &local)?
         {

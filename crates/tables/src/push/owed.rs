@@ -96,7 +96,8 @@ impl Tables {
         self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::patience(turn), &mut None))
     }
 
-    /// Like the first turn of [`Self::owed_page`] for each request. Requests that ascend by terminal share an iterator.
+    /// Like the first turn of [`Self::owed_page`], for each request. Consecutive requests with ascending terminal
+    /// numbers share a database iterator.
     pub fn owed_pages(
         &self,
         requests: &[PageRequest],
@@ -150,7 +151,8 @@ fn list(
     Ok(owed)
 }
 
-/// Returns the terminals in `nos`, which must ascend, that are owed a young push or have owed rows, own or by block.
+/// Returns the terminals in `nos`, which must ascend, that are owed a push in a young bundle, have an owed row, or are
+/// in a block that has one.
 fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
     let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(TerminalSet::new()) };
     let steps = |first: Key, last: Key| view.db.steps(&first, keys::prefix_end(&last));
@@ -188,7 +190,8 @@ fn page<'a>(
     Ok((!rows.of_block.has_given_up()).then_some(owed))
 }
 
-/// Adds the pages of the first few requests. Stops after a search that has used up its patience.
+/// Appends the pages of up to `PAGES_AT_ONCE` requests, as long as their terminal numbers ascend. Stops after a page
+/// that is `None`.
 fn some_pages(
     view: &View,
     requests: &[PageRequest],
@@ -235,7 +238,8 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Bypasses the cache for the terminal's own rows: a share's rows change constantly, and few are read at a time.
+    /// Creates a reader that bypasses the cache for the terminal's own rows, because a share's rows change constantly,
+    /// and few are read at a time.
     fn new(view: &'a View, no: TerminalNo, now_ms: u64, patience: usize) -> Result<Self, StoreError> {
         Ok(Self { view, no, now_ms, own: OwedRows::Queued(view), of_block: Search::new(view, no, patience)? })
     }
@@ -285,7 +289,8 @@ impl<'a> Rows<'a> {
                 Ok(owed.len() - before < limit)
             };
             let from = key(urgent, no, first);
-            // Only a scan from the start of the lot records the lot's first row, at which later scans can begin.
+            // On the first page, scan from the key prefix of this priority and size. Only such a scan records the
+            // range's first row, at which later scans can begin.
             let from = keys::queue_of(&from).filter(|_| first == PushId(1)).unwrap_or(&from);
             self.own.visit(from, &keys::after(key(urgent, no, upto)), visit)?;
         }
@@ -320,7 +325,7 @@ impl<'a> Rows<'a> {
         let before = owed.len();
         let block = no.block();
         let end = keys::after(keys::block_pending(urgent, block, upto));
-        // Start at the lot's prefix, as `Search::count` does, so that both use the same cached runs.
+        // On the first page, start at the key prefix, as `Search::count` does, so that both use the same cached runs.
         let from = if first == PushId(1) {
             keys::block_pendings(urgent, block)
         } else {
@@ -376,7 +381,8 @@ fn expires_at_ms(value: &OwedValue) -> u64 {
     value.wave.map_or(value.expires_at_ms, |wave| wave.slice.expires_at_ms(value.expires_at_ms))
 }
 
-/// Returns whether the push is replaced or taken back for the terminal, and so must not be handed out.
+/// Returns whether the push must not be handed to the terminal, because a newer push has replaced it or
+/// `PushSets::take_back` has stopped it.
 fn is_replaced(
     tables: &impl Read,
     value: &OwedValue,

@@ -1,13 +1,14 @@
 //! Counts the small pushes that each terminal is owed, for the limit of its backlog.
 //!
-//! Apply caches the counts. After a restart it counts a short backlog again. From level 9 the count of a long one is
-//! stored, because one entry may name thousands of terminals with full backlogs.
+//! Apply caches the counts. After a restart it recounts a short backlog from its rows. From level 9 the count of a long
+//! backlog is stored, because one entry may name thousands of terminals with full backlogs.
 
 use cluster_proto::{Level, TerminalNo};
 
 use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
 
-/// A count is stored when a push raises it to this or more, and until it falls below. Apply depends on this.
+/// A terminal's count is stored once a push raises it to this or more, and deleted when it falls below.
+/// Apply depends on this.
 const STORED_FROM: u32 = 32;
 
 /// Returns how many small pushes a terminal is owed.
@@ -27,7 +28,8 @@ pub(super) fn get(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> 
     Ok(count)
 }
 
-/// Counts a new pending push. The caller has checked the limit, so the count from before that push is cached.
+/// Adds a new pending push to a terminal's count. The caller must have checked the backlog's limit, which caches the
+/// previous count.
 #[inline]
 pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
     debug_assert!(txn.memory.owed(no).is_some(), "the limit of the backlog was not checked");
@@ -39,7 +41,7 @@ pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
     }
 }
 
-/// Counts a push that is no longer pending.
+/// Subtracts a push that is no longer pending from a terminal's count.
 #[inline]
 pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let is_short = txn.memory.change_owed(no, -1).is_some_and(|count| count + 1 < STORED_FROM);
@@ -52,7 +54,7 @@ pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreEr
     Ok(())
 }
 
-/// Counts a backlog, and may stop at `enough` pushes.
+/// Counts the small pushes that a terminal is owed, without the cached or stored count. May stop at `enough` pushes.
 fn count_rows(txn: &mut Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, StoreError> {
     let mut len = txn.some_young_owed(no, enough).len();
     if !txn.may_have_owed_rows(no)? {

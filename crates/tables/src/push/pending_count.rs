@@ -30,12 +30,13 @@ pub struct PendingCount {
     /// The totals so far.
     pub by_app: BTreeMap<AppId, OwedCount>,
     after: Option<Key>,
-    /// The counted bundles whose pushes expire at different times, so that their keys may move to a later page.
+    /// The counted bundles whose pushes expire at different times. Such a bundle's key in the expiry queue may move to
+    /// a later page, where it must not be counted again.
     moving: BTreeSet<PushId>,
 }
 
 impl Tables {
-    /// Counts up to `limit` more pushes or bundles, and returns whether the count is complete. Commits do not wait for it.
+    /// Counts up to `limit` more pushes or bundles, and returns whether the count is complete. Does not delay commits.
     pub fn count_owed(&self, pending_count: &mut PendingCount, limit: usize) -> bool {
         let from = pending_count.after.take().map_or_else(keys::expiries, keys::after);
         let counted = self.scan_all(|tables| {

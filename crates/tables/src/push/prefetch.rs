@@ -13,8 +13,8 @@
 //! - A terminal whose row was taken is settled by the same command, and settling through the sets deletes that row too.
 //! - A missing row proves nothing. The sets are read in that case, and from then on they decide, whatever was taken.
 //!
-//! A push with a plan always uses its sets, because its rows are stored under the ids of its waves. So does a block with
-//! [stale rows](stale_rows).
+//! A push with a plan always uses its sets, because its rows are stored under the ids of its waves. A block with [stale
+//! rows](stale_rows) always uses its sets too.
 
 use std::{collections::HashMap, vec};
 
@@ -45,7 +45,7 @@ const TAKEN_ROWS_MAX: usize = 256 * 1024;
 /// Identifies the terminals of one push and block that move to one state. Unique among a command's taken rows.
 type Settling = (PushId, u16, State);
 
-/// The rows that were taken for the receipts of one command. The default has none.
+/// Records which owed rows were deleted in advance (*taken*) for the receipts of one command. The default has none.
 #[derive(Debug, Default)]
 pub(crate) struct PrefetchedRows {
     /// The groups of terminals that are still to be settled, each with whether all its rows existed and were taken.
@@ -55,7 +55,8 @@ pub(crate) struct PrefetchedRows {
 }
 
 impl PrefetchedRows {
-    /// Takes rows for receipts. The caller settles each of them, in order, and calls [`Self::finish`].
+    /// Looks up and deletes the owed rows for `receipts` in one pass. The caller must then settle each receipt, in
+    /// order, and call [`Self::finish`].
     pub(crate) fn take(txn: &mut Txn<'_>, receipts: &[Receipt]) -> Result<Self, StoreError> {
         // Edges send receipts in strictly ascending order, which ensures that no push and outcome occurs twice.
         if !receipts.is_sorted_by(|one, other| (one.push, one.outcome) < (other.push, other.outcome)) {

@@ -63,7 +63,8 @@ fn an_empty_and_a_full_cache_take_different_ways_to_the_same_digests() {
     }
 }
 
-/// Replays the log. Returns the digest after each slice followed by that of all rows, and the paths taken.
+/// Replays the log in chunks of `slice` entries. Returns the digest after each chunk followed by the digest of all
+/// rows, and the paths that apply took.
 fn replay(store: &Store, slice: usize, cache_bytes: usize) -> (Vec<u128>, BTreeSet<Way>) {
     let directory = tempfile::tempdir().expect("temp");
     let options = TablesOptions { cache_bytes, ..TablesOptions::default() };

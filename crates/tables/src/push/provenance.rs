@@ -27,7 +27,7 @@ use crate::{
 /// Where a push and its audience come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushSource {
-    /// `None` for a terminal's message, and for a push that was accepted below level 8.
+    /// Who sent the push, and to whom. `None` for a terminal's message, and for a push that was accepted below level 8.
     pub provenance: Option<Provenance<'static>>,
     /// Whether a terminal or a bridge published the message.
     pub is_from_terminal: bool,
@@ -64,8 +64,8 @@ impl Tables {
 }
 
 impl PushSets {
-    /// Returns whether an opt-out stops the push after its release. A push from before level 8 does not record whether
-    /// it ignores opt-outs.
+    /// Returns whether an opt-out stops the push after its release. Returns `false` for a push from before level 8,
+    /// which does not record whether it ignores opt-outs.
     pub(crate) fn obeys_opt_outs(&self, tables: &impl Read) -> Result<bool, StoreError> {
         Ok(self.row.kind == PushKind::Identity
             && self.provenance(tables)?.is_some_and(|it| !it.request.ignores_opt_out))
@@ -76,7 +76,8 @@ impl PushSets {
         if self.row.options.urgent {
             return Ok(false);
         }
-        // The sender is cheaper to read, but below level 8 terminals' messages were stored as a back-end's.
+        // The sender is checked first because it is cheaper to read. It does not suffice, because below level 8
+        // terminals' messages were stored as a back-end's.
         Ok(self.row.kind == PushKind::Identity
             || (sender(tables, self)? == Sender::BackEnd && self.provenance(tables)?.is_some()))
     }

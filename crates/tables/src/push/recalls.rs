@@ -1,5 +1,6 @@
-//! Records recalls in their order, so that terminals can be told of them even if the push had settled, or their edge had
-//! no link. A recall's position is the number of its command. The [`dismissals`] of single terminals are read with them.
+//! Records recalls in order, so that terminals can be told of them even if the push had settled, or their edge had no
+//! link. A recall's position is the number of its command. [`dismissals`], which apply to only some of a push's
+//! terminals, are read together with the recalls.
 
 use cluster_proto::{
     Level, PushId, TerminalNo, TerminalSet,
@@ -24,7 +25,8 @@ use crate::{
 const PAGE_LEN_MAX: usize = 256;
 /// A page ends once it names this many terminals.
 const PAGE_AUDIENCE_MAX: u64 = 16 * 1024;
-/// A purge reads recalls in pages of these sizes, because usually the first one stays. Apply depends on this.
+/// A purge reads recalls in pages of these growing sizes, because it usually stops at the first recall.
+/// Apply depends on this.
 const FORGET_PAGES: [usize; 4] = [1, 32, 1_024, 16 * 1024];
 /// The most dismissals that a purge removes. Apply depends on this.
 const FORGET_DISMISSALS_MAX: usize = 4_096;
@@ -92,9 +94,10 @@ impl Tables {
     }
 }
 
-/// Terminals know a push by its own id. But of the pushes with one collapse key they show the one with the highest id,
-/// so such a push takes the id of its wave if it was released after its acceptance. Only the waves of level 9 record
-/// that, so an upgrade changes no id.
+/// Returns the id by which terminals know a push that is dispatched under `wave`. That is normally the push's own id.
+/// But among pushes with one collapse key, terminals show the one with the highest id, so such a push uses its wave's
+/// id if it was released later than it was accepted. Only waves from level 9 on record that, so an upgrade changes no
+/// id.
 fn shown_as(tables: &impl Read, push: &PushSets, wave: PushId) -> Result<PushId, StoreError> {
     let is_late = wave != push.id && push.keyed().is_some() && tables.get(&keys::wave_time(wave))?.is_some();
     Ok(if is_late { wave } else { push.id })
@@ -133,7 +136,7 @@ fn recipients(
     Ok(parts.filter(|(_, part)| !part.is_empty()).map(|(wave, part)| (wave, part.into())).collect())
 }
 
-/// Returns whether a push was recalled. Below level 8, only its own row says so.
+/// Returns whether a push was recalled. Below level 8, a recall is recorded only in the push's row.
 pub(crate) fn is_recalled(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
     Ok(push.row.withdrawn == Some(Withdrawn::Cancelled) || tables.get(&keys::recalled(push.id))?.is_some())
 }
@@ -147,8 +150,9 @@ pub(super) fn record(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Removes the oldest recalls while their pushes are purged, which spares the purge a read for every push. A recalled
-/// push settles, so it holds up the later recalls for about one retention time at most.
+/// Deletes the oldest recalls, up to the first whose push is not purged yet. This saves looking for a recall of every
+/// purged push. A recalled push settles, so it delays the deletion of later recalls by about one retention time at
+/// most.
 pub(crate) fn forget_purged(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     dismissals::trim(txn, FORGET_DISMISSALS_MAX)?;
     for limit in FORGET_PAGES {

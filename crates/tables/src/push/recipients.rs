@@ -21,23 +21,24 @@ use crate::{
     },
 };
 
-/// Up to this many terminals are looked up one by one. For more, scanning an index is faster, with the same result.
+/// For up to this many terminals, the changes of user are looked up one by one. For more, scanning an index is faster,
+/// with the same result.
 pub(crate) const LOOKUPS_MAX: u64 = if cfg!(debug_assertions) { 64 } else { 2_048 };
 
 /// Terminals, each with a user who has left it.
 pub(crate) type Departed = BTreeSet<(u32, FormerUser)>;
 
-/// Terminals that stand for users.
+/// Terminals of a push, split by whether the push was for their current user or for a former one.
 #[derive(Debug, Default)]
 pub(crate) struct Recipients {
-    /// The terminals that stand for their current user.
+    /// The terminals on which the push was for the current user.
     pub(crate) current: RoaringBitmap,
-    /// The terminals that stand for a former user.
+    /// The terminals on which the push was for a former user, each with that user.
     pub(crate) departed: Departed,
 }
 
 impl Recipients {
-    /// Attributes some terminals of one push.
+    /// Splits `terminals` by whether their user has changed since the push was released to them.
     pub(crate) fn of(
         tables: &impl Read,
         push: &PushSets,
@@ -46,7 +47,7 @@ impl Recipients {
         Self::with_cache(tables, &mut HistoryCache::default(), push, terminals)
     }
 
-    /// Like [`Self::of`], for one of several sets.
+    /// Like [`Self::of`], with a `cache` of the changes of user that several calls can share.
     pub(crate) fn with_cache(
         tables: &impl Read,
         cache: &mut HistoryCache,
@@ -88,7 +89,8 @@ impl Recipients {
         Ok(())
     }
 
-    /// Returns the current devices of these users, with a few reads for each recipient.
+    /// Returns the terminals in `current`, and all current devices of the users in `current` and `departed`. Needs a
+    /// few reads for each recipient.
     pub(crate) fn look_up_devices(self, tables: &impl Read, app: AppId) -> Result<RoaringBitmap, StoreError> {
         let mut aliases: Vec<_> = self.departed.into_iter().map(|(_, former)| former.alias).collect();
         for no in &self.current {

@@ -44,15 +44,16 @@ const STEP_MS: u64 = 1_000;
 /// The delay before a stage that has reached no terminal is checked again.
 const NOBODY_REACHED_MS: u64 = 10_000;
 
-/// The estimated number of rows read to release a push that has waited for a device. Apply depends on this.
+/// The estimated number of rows that are read to release a push that has waited for its user to get a terminal.
+/// Apply depends on this.
 const ROWS_READ_PER_WAITING: usize = 16;
 
 /// 100 %, in hundredths of a percent.
 const WHOLE: u64 = 10_000;
 
 impl Tables {
-    /// Returns the pushes whose release is due at `now_ms`, each with whether that depends on how many terminals it has
-    /// reached. `app` must be one of [`Self::apps_due`], or `None` for all apps.
+    /// Returns the pushes whose release is due at `now_ms`, each with whether its next stage depends on how many
+    /// terminals it has reached. `app` must be one of [`Self::apps_due`], or `None` for all apps.
     pub fn releases_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
         self.ask(|view| {
             let asks =
@@ -77,7 +78,8 @@ impl Tables {
         })
     }
 
-    /// Returns whether the expiry of a push would take the last step of a release at a local time that is due at `now_ms`.
+    /// Returns whether expiring a push at `now_ms` would first run the last step of its release. That happens if the
+    /// push has a local time and a fallback, and both its release and its expiry are due.
     pub fn expiry_releases(&self, push: PushId, now_ms: u64) -> bool {
         self.ask(|view| {
             let sets = if view.agreed.has_fallbacks { PushSets::open(view, push)? } else { None };
@@ -172,8 +174,9 @@ pub(super) fn due_at(due_ms: u64) -> ReleaseRow {
     ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 }
 }
 
-/// Releases a new push that has waves only for its texts or caps. That happens in the command that accepts it, so that it
-/// keeps its order among the pushes of a terminal, unless it takes several steps.
+/// Releases a new push at once if it has waves only because of its translations, variants or frequency caps. This runs
+/// in the accepting command, so that the push keeps its order among a terminal's pushes. If the release needs several
+/// steps, it is left to the release queue.
 pub(crate) fn release_if_immediate(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -187,7 +190,8 @@ pub(crate) fn release_if_immediate(
     }
     let by_user = ByUser::of(txn, &sets)?;
     if by_user.first_beyond_step(txn, &sets, 0)?.is_some() {
-        // The offline terminals are in no wave, so all share one deadline.
+        // An online-only push is dropped for offline terminals, which are thus in no wave. So the whole audience shares
+        // one fallback deadline.
         return if is_online_only { deadlines::start(txn, &sets, Slice::All) } else { Ok(()) };
     }
     let localized = localized::row(txn, &sets)?;
@@ -242,7 +246,7 @@ pub(crate) fn follow_time(
         let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
         let Some(release) = sets.row.release else { continue };
         let is_held = release.phase == ReleasePhase::Held;
-        // Its time to live is already running at both the old and the new start time, and must not restart.
+        // If both start times of a held push have passed, its time to live is already running and must not restart.
         let is_held_past_start = is_held && release.due_ms.max(due_ms) <= txn.now_ms();
         if has_begun(&sets) || release.due_ms == due_ms || is_held_past_start {
             continue;
@@ -312,7 +316,8 @@ pub(crate) fn advance_if_due(
     sets.close(txn)
 }
 
-/// Releases a push whose user has got a terminal. Once the budget is spent, the push returns to the queue of releases.
+/// Releases a push that has waited for its user to get a terminal. If the entry's budget is spent, puts the push back
+/// into the release queue instead.
 pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve) -> Result<(), StoreError> {
     if !txn.budget.is_spent() {
         txn.budget.charge(ROWS_READ_PER_WAITING);
@@ -326,7 +331,8 @@ pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve)
     Ok(())
 }
 
-/// Takes the last step of an expiring push at a local time, so that the terminals it has missed get their fallback.
+/// Runs the last release step of an expiring push at a local time, so that the terminals it has missed get their
+/// fallback.
 pub(super) fn finish_zones(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -471,7 +477,8 @@ fn advance_by_stage(
     let cursor = txn.read::<u32>(&keys::stage_cursor(sets.id))?;
     let of = of.filter(|_| cursor.is_none());
     let before = at.checked_sub(1).and_then(|before| stages.get(before));
-    // A native address cannot acknowledge, so its service's acceptance counts instead.
+    // A terminal with a native push address cannot acknowledge, so it counts once its push service has accepted the
+    // wake.
     let mut native = WakeSet::Native.all(txn, sets.id)?;
     if !native.is_empty() {
         native -= sets.whole(txn, State::Delivered)?;
@@ -568,8 +575,8 @@ fn advance_by(
     advance_to(txn, sets, writer, end, interval_ms)
 }
 
-/// Releases the terminals up to number `last`, and schedules the next wave. After a period without a leader, the
-/// release continues at its normal pace and does not catch up.
+/// Releases the terminals up to number `last`, and schedules the next wave unless `is_last`. After a period without a
+/// leader, the release continues at its normal pace and does not catch up.
 fn advance_to(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

@@ -32,14 +32,15 @@ pub(super) fn add(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
     }
 }
 
-/// Updates the index after the phase of a release has changed.
+/// Removes a push from the index if it is no longer scheduled. Called after the phase of its release has changed.
 pub(super) fn remove_if_over(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
     if txn.level() >= Level::V0_3 && has_schedule(push) && !is_scheduled(push) {
         txn.delete(keys::scheduled(push.app, id));
     }
 }
 
-/// Records that the pushes so far are not indexed. There may be too many to index in one log entry.
+/// Starts the index at the next push id. The existing pushes stay unindexed, because there may be too many for one log
+/// entry.
 pub(crate) fn begin_index(txn: &mut Txn<'_>) {
     if txn.head.last_push >= txn.head.oldest_push.max(1) {
         let first = txn.push_id(txn.head.last_push + 1);

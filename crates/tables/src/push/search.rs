@@ -21,8 +21,9 @@ use crate::storage::{
 /// The number of rows in a run. It is small in debug builds, so that tests produce runs.
 const RUN_LEN: usize = if cfg!(debug_assertions) { 3 } else { 63 };
 
-/// Returns how many runs a [`Search`] may cache in a turn, counted from 1. The number grows so that a search finishes
-/// even if its runs keep changing, but slowly, because each step of another push may have to wait for a turn.
+/// Returns how many runs a [`Search`] may cache in attempt number `turn`, counted from 1. The limit grows, so that a
+/// search finishes even if its runs keep changing. It grows slowly, because apply may have to wait for an attempt at
+/// each step of another push.
 pub(super) fn patience(turn: usize) -> usize {
     turn.div_ceil(32)
 }
@@ -35,7 +36,8 @@ pub(super) struct Search<'a> {
     view: &'a View,
     no: TerminalNo,
     rows: OwedRows<'a>,
-    /// How many more runs the search may cache before it gives up, since apply waits for it. A retry gets further.
+    /// How many more runs the search may cache before it gives up. The limit exists because apply waits for the search.
+    /// A retry skips the cached runs, and so gets further.
     patience: usize,
 }
 
@@ -44,17 +46,18 @@ impl<'a> Search<'a> {
         Ok(Self { view, no, rows: OwedRows::of_block(view, no.block())?, patience })
     }
 
-    /// Returns whether the search has used up its patience, so that its results may be incomplete.
+    /// Returns whether the search has stopped at its limit of newly cached runs, so that its results may be incomplete.
     pub(super) fn has_given_up(&self) -> bool {
         self.patience == 0
     }
 
-    /// Visits the terminal's pending pushes in `from..end`, which must lie in one lot and after all earlier ranges.
+    /// Visits the terminal's pending pushes in `from..end`. The range must follow all earlier ranges, and lie within
+    /// one *lot*: the block's rows of one priority, either with or without a plan.
     pub(super) fn visit(&mut self, from: Key, end: &Key, found: RowVisitor<'_>) -> Result<(), StoreError> {
         self.search(from, end, Some(found)).map(drop)
     }
 
-    /// Counts the terminal's pending pushes in a lot.
+    /// Counts the terminal's pending pushes among the block's rows with the key prefix `lot`.
     pub(super) fn count(&mut self, lot: Key) -> Result<usize, StoreError> {
         let end = keys::prefix_end(&lot);
         self.search(lot, &end, None)
@@ -117,8 +120,9 @@ pub(super) enum OwedRows<'a> {
     Cached(CachedRows),
     /// The rows of a block, which a search visits in many short ranges.
     Stored(Steps<'a>),
-    /// The rows of a terminal. Each visit has its own iterator, which stays within the range and starts at the lot's
-    /// [first row](crate::storage::scan_start), so it does not pass over the rows of pushes that settled earlier.
+    /// The rows of a terminal. Each visit has its own iterator, which stays within the range and starts at the
+    /// remembered [first row](crate::storage::scan_start), so it does not pass over the tombstones of pushes that
+    /// settled earlier.
     Queued(&'a View),
 }
 

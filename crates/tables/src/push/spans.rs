@@ -1,5 +1,5 @@
-//! Indexes the spans of push ids in which each app has stored a push, so that a scan for a quiet app skips most pushes of a
-//! busy one. A row for each push would cost too much, and a busy app does not need the index.
+//! Indexes the spans of push ids in which each app has stored a push, so that a scan for an app with few pushes skips
+//! most pushes of a busy one. A row for each push would cost too much, and a busy app does not need the index.
 
 use cluster_proto::{AppId, Level, PushId};
 
@@ -14,7 +14,7 @@ use crate::storage::{
 
 /// The number of ids in a span.
 const SPAN_LEN: u64 = 1_024;
-/// Each new row of an app deletes up to this many that only purged pushes have needed.
+/// Adding a row for an app deletes up to this many of its rows for spans whose pushes are all purged.
 const DELETED_PER_ADDED: usize = 4;
 
 /// Returns the first id of the span that contains `id`.
@@ -22,7 +22,8 @@ pub(super) fn span_of(id: PushId) -> PushId {
     PushId(id.0 - id.0 % SPAN_LEN)
 }
 
-/// Must be called when the cluster reaches level 9. The earlier pushes stay unindexed.
+/// Records the next push id as the first that the indexes of level 9 cover. Must be called when the cluster reaches
+/// that level.
 pub(crate) fn begin(txn: &mut Txn<'_>) {
     let first = txn.push_id(txn.head.last_push + 1);
     txn.put(keys::first_of_level_9(), &first.0);
@@ -33,7 +34,7 @@ pub(super) fn first_indexed(tables: &impl Read) -> Result<PushId, StoreError> {
     Ok(PushId(read(tables, &keys::first_of_level_9())?.unwrap_or(u64::MAX)))
 }
 
-/// Must be called for each push that is stored, in the order of their ids.
+/// Records that `app` has a push in the span of `id`. Must be called for each push that is stored, in id order.
 #[inline]
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
     let span = (app, span_of(id));
@@ -45,7 +46,7 @@ pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), Store
 
 fn add_row(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
     let span = span_of(id);
-    // No row can exist before the first push of a span, and the cache would not know that.
+    // Skip the lookup for the first id of a span: the row cannot exist yet, and the cache would not know that.
     if id != span && txn.get(&keys::span(app, span))?.is_some() {
         return Ok(());
     }
@@ -60,7 +61,7 @@ fn add_row(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Returns the first id, from an indexed one on, that may be a push of the app.
+/// Returns the first id from `from` on that may be a push of the app. `from` must not be below `first_indexed`.
 pub(super) fn next(tables: &impl Read, app: AppId, from: PushId) -> Result<Option<PushId>, StoreError> {
     let mut next = None;
     tables.scan(&keys::span(app, span_of(from)), keys::prefix_end(&keys::spans_of(app)), &mut |key, _| {

@@ -20,14 +20,15 @@ use crate::{
     },
 };
 
-/// The number of rows that are always deleted at once, outside the budget. Another member may settle their terminals
-/// without reading the block, and must get the same result. Apply depends on this.
+/// Up to this many rows are always deleted at once, outside the budget. Another control node may settle so few
+/// terminals through their rows, without reading the block, and must get the same result. Apply depends on this.
 pub(super) const AT_ONCE_MAX: u64 = 32;
 
-/// The terminals of one block, by the id in the keys of their rows.
+/// The owed rows of one push in one block: the terminals, grouped by the push or wave id in their rows' keys.
 type Rows = [(PushId, TerminalSet)];
 
-/// Deletes the rows, or marks them as stale.
+/// Deletes owed rows. If there are more than `AT_ONCE_MAX` and the budget is spent, marks them as stale and defers
+/// their deletion instead.
 pub(super) fn remove(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -29,7 +29,7 @@ pub(crate) fn scan(
     })
 }
 
-/// Like [`scan`], but skips the [spans] of ids in which `app` has no push. The pushes of other apps that are read all the same
+/// Like [`scan`], but skips the [spans] of ids in which `app` has no push. Any pushes of other apps that the scan reads
 /// are visited too, so that the caller can count its work.
 pub(crate) fn scan_for(
     tables: &impl Read,
@@ -99,7 +99,7 @@ fn scan_back(tables: &Snapshot<'_>, ids: RangeInclusive<PushId>, visit: Visit<'_
     })
 }
 
-/// Returns the pushes that a key of the expiry queue stands for, as far as they expire by `upto_ms`.
+/// Returns the pushes behind a key of the expiry queue: a single push, or those of a bundle that expire by `upto_ms`.
 pub(super) fn expiring(tables: &impl Read, key: &[u8], upto_ms: u64) -> Result<Vec<PushSets>, StoreError> {
     let id = keys::push_in(key)?;
     Ok(match tables.find_push(id)? {

@@ -1,8 +1,8 @@
 //! Ends the fallbacks of older pushes for the terminals to which a newer push with their collapse key is released.
 //!
-//! Delivery states cannot show that, because only a pending terminal becomes collapsed. A release searches a bounded
-//! part of the index of open deadlines. The rest of the search joins the queue of deadlines at the time of the
-//! release, so it finishes before any later deadline is processed.
+//! Delivery states cannot show which terminals those are, because only a pending terminal becomes collapsed. A release
+//! searches a bounded part of the index of open deadlines. The rest of the search joins the queue of deadlines at the
+//! time of the release, so it finishes before any later deadline is processed.
 //!
 //! As for [`collapse`], *older* means released earlier from level 9, and accepted earlier below it.
 
@@ -27,12 +27,13 @@ use crate::storage::{
     value::decode_set,
 };
 
-/// A release itself examines this many index entries. Apply depends on this.
+/// The most index entries that a release examines before it queues the rest of the search. Apply depends on this.
 const RELEASE_LIMIT: u64 = 16 * 1024;
-/// The entry of a broad push counts as this many. Apply depends on this.
+/// The index entry of a broad push counts as this many entries against a search's limit. Apply depends on this.
 const BROAD_COST: u64 = 512;
 
-/// Must be called when a push that waits for offline terminals is released to `terminals`, under the id `wave`.
+/// Starts ending the fallbacks of older pushes with `newer`'s collapse key for `terminals`. Must be called when a push
+/// that waits for offline terminals is released to them, under the id `wave`.
 pub(super) fn start(
     txn: &mut Txn<'_>,
     newer: &PushSets,
@@ -52,14 +53,14 @@ pub(super) fn start(
 /// A search for the pushes that one release supersedes.
 pub(crate) struct Search {
     released_ms: u64,
-    /// The place of the release in the order of pushes: from level 9 the id of its wave, and else that of its push.
+    /// The id that orders the release among pushes: its wave's from level 9, and its push's below that level.
     newer: PushId,
-    /// The index key at which it continues.
+    /// The index key at which the search continues.
     from: Key,
 }
 
 impl Search {
-    /// Parses a key in the queue of deadlines. Returns `None` for a deadline.
+    /// Parses a key of the deadline queue. Returns `None` if the key is that of a deadline, and not of a queued search.
     pub(crate) fn of_key(key: &[u8]) -> Option<Self> {
         keys::supersede_search_of(key).map(|(released_ms, newer, from)| Self { released_ms, newer, from })
     }
@@ -77,7 +78,8 @@ impl Search {
         keys::app_of(&self.from).ok_or_else(|| StoreError::damaged("collapse key", &self.from))
     }
 
-    /// `push` is the newer push, unless it is purged.
+    /// Marks older pushes as superseded for `terminals` until the cost reaches `limit`, and queues the rest of the
+    /// search. Returns the cost. `push` is the newer push, or `None` if it is purged.
     fn run(
         &self,
         txn: &mut Txn<'_>,
@@ -121,7 +123,8 @@ impl Search {
                     continue;
                 }
             }
-            // Entries with nobody left are removed, so that a long series does not make each search longer.
+            // Delete the index entries whose terminals are all superseded, so that a long series of pushes does not
+            // make each search longer.
             for no in mark(txn, older, is_broad, replaced)? {
                 txn.delete(keys::fallback_key_beside(&self.from, TerminalNo(no), older));
             }
@@ -170,7 +173,8 @@ impl Search {
     }
 }
 
-/// Supersedes a push for `terminals`. Returns the numbers of its index entries that have nobody left.
+/// Marks `older` as superseded for `terminals`. Returns the terminal numbers (or `BROAD`) of its index entries that can
+/// now be deleted, because all their terminals are superseded.
 fn mark(
     txn: &mut Txn<'_>,
     older: PushId,

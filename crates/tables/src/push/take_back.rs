@@ -1,4 +1,5 @@
-//! Takes a push back from some of its terminals, while it continues for the others.
+//! *Takes back* a push: stops it for some of its terminals, while it continues for the others. That happens when it
+//! expires in their time zone, or another device of their user meets its `enough` option.
 //!
 //! Apply does not know who has the push in flight. It therefore suspends the delivery to all of these terminals, as a
 //! collapse does for those in flight, and leaves them pending. The leader finds them in the tables, and settles them
@@ -17,12 +18,12 @@ use crate::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
 
-/// Pending terminals of one wave from which a push is taken back.
+/// Pending terminals of one wave for which a push is stopped, while it continues for others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakenBack {
     /// The id under which the push is dispatched to them.
     pub wave: PushId,
-    /// The state of those that never got the push.
+    /// The final state for those of the terminals that never got the push.
     pub state: State,
     /// The terminals.
     pub terminals: TerminalSet,
@@ -31,11 +32,12 @@ pub struct TakenBack {
 }
 
 impl Tables {
-    /// Returns the first push after `after` that is being taken back from any terminal.
+    /// Returns the first push after `after` that `PushSets::take_back` has stopped for a terminal that is still
+    /// pending.
     pub fn next_taken_back(&self, after: PushId) -> Option<PushId> {
         self.ask(|view| {
             let all = keys::all_taken_back();
-            // Only a scan from the very start learns to skip the deleted rows.
+            // Only a scan from the start of the prefix records its first row, so that later scans skip the tombstones.
             let from = if after.0 == 0 { all.clone() } else { keys::prefix_end(&keys::taken_back_of(after)) };
             let mut next = None;
             view.scan(&from, keys::prefix_end(&all), &mut |key, _| {
@@ -46,7 +48,8 @@ impl Tables {
         })
     }
 
-    /// Returns the terminals from which a push is being taken back.
+    /// Returns the pending terminals for which `PushSets::take_back` has stopped a push, grouped by final state and
+    /// wave.
     pub fn taken_back(&self, push: PushId) -> Vec<TakenBack> {
         let parts = self.ask_push(push, |view, push| {
             let mut parts = Vec::new();
@@ -89,7 +92,8 @@ impl PushSets {
         self.suspend(txn, released)
     }
 
-    /// Settles the taken-back ones among `terminals`, whose current connections have not written the push.
+    /// Settles those of `terminals` for which `take_back` has stopped the push. Their current connections must not have
+    /// written it.
     pub(crate) fn settle_taken_back(
         &mut self,
         txn: &mut Txn<'_>,
@@ -100,7 +104,8 @@ impl PushSets {
         }
         for state in taken_sets::STATES {
             let taken = taken_sets::of(txn, self.id, state)? & terminals;
-            // A drop promises that no earlier connection wrote the push either.
+            // `Dropped` promises that no earlier connection wrote the push either. Without a record of that, use
+            // `Sent`.
             let is_unknown = matches!(state, State::Dropped(_)) && !written::is_complete(txn, self.id)?;
             self.settle(txn, &taken, if is_unknown { State::Sent } else { state })?;
         }

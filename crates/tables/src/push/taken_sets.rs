@@ -1,13 +1,14 @@
 //! Stores why a push is [taken back](super::take_back) from terminals that are still pending.
 //!
-//! These sets are subsets of the push's collapsing terminals. Whoever is in none of them was replaced by a newer push.
+//! There is one set for each final state, and each is a subset of `PushSets::collapsing`. For a collapsing terminal
+//! that is in none of them, the push was replaced by a newer one.
 
 use cluster_proto::{DropReason, PushId, State};
 use roaring::RoaringBitmap;
 
 use crate::storage::{db::Read, error::StoreError, keys, txn::Txn, value::decode_set};
 
-/// The states for which a push can be taken back.
+/// The final states that `PushSets::take_back` accepts.
 pub(super) const STATES: [State; 2] = [State::Expired, State::Dropped(DropReason::OtherDevice)];
 
 pub(super) fn of(tables: &impl Read, push: PushId, state: State) -> Result<RoaringBitmap, StoreError> {
@@ -19,7 +20,7 @@ pub(super) fn all(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, Sto
     STATES.into_iter().try_fold(RoaringBitmap::new(), |all, state| Ok(all | of(tables, push, state)?))
 }
 
-/// Removes the terminals that have settled.
+/// Removes the terminals that are not in `pending` from the push's sets.
 pub(super) fn retain(txn: &mut Txn<'_>, push: PushId, pending: &RoaringBitmap) -> Result<(), StoreError> {
     for state in STATES {
         if !of(txn, push, state)?.is_subset(pending) {

@@ -51,7 +51,7 @@ impl Tables {
     }
 }
 
-/// See [`Tables::by_language`]. A language has one part for each variant.
+/// See [`Tables::by_language`]. A language may occur several times in the result, once for each variant.
 pub(crate) fn by_language(
     tables: &impl Read,
     push: &PushSets,
@@ -70,7 +70,7 @@ pub(crate) fn by_language(
 /// The languages of a push's texts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Texts<'a> {
-    /// The push's own translations.
+    /// The languages of the push's own translations, as opposed to those of its variants.
     pub(super) own: &'a [String],
     pub(super) variants: &'a VariantsRow,
 }
@@ -78,23 +78,24 @@ pub(super) struct Texts<'a> {
 /// The texts among which the terminals of one variant choose.
 struct Choice<'a> {
     default: Option<u8>,
-    /// The index of the first of `languages`.
+    /// The text index of `languages[0]`.
     first: usize,
     languages: &'a [String],
 }
 
 impl<'a> Texts<'a> {
-    /// Returns the languages by the index of their texts. That of a variant's default text is empty.
+    /// Returns the language of each text, in the order of the text indexes. A variant's default text has the empty
+    /// string.
     pub(super) fn all(self) -> impl Iterator<Item = &'a String> {
         self.own.iter().chain(self.variants.0.iter().flat_map(|variant| &variant.languages))
     }
 
-    /// Returns `None` for a default text.
+    /// Returns the language of the text with this index, or `None` for a default text.
     pub(super) fn language(self, text: Option<u8>) -> Option<&'a str> {
         self.all().nth(usize::from(text?)).map(String::as_str).filter(|language| !language.is_empty())
     }
 
-    /// Splits terminals by their variants and current languages. No part is empty.
+    /// Groups `terminals` by the text that they get, given their variants and current languages. No group is empty.
     pub(super) fn choose(
         self,
         tables: &impl Read,
@@ -163,7 +164,8 @@ impl<'a> Texts<'a> {
     }
 }
 
-/// Returns the terminals that each translation suits best, also as a substitute.
+/// Returns, for each of `languages`, the terminals that it suits best. That includes terminals for whose language it is
+/// a substitute.
 fn readers(
     tables: &impl Read,
     app: AppId,

@@ -48,13 +48,14 @@ impl Tables {
     }
 }
 
-/// Returns the variants of a push, which are none for most.
+/// Returns the variants of a push. Most pushes have none.
 pub(crate) fn of(tables: &impl Read, push: &PushSets) -> Result<VariantsRow, StoreError> {
     let row = if push.row.release.is_some() { read(tables, &keys::variants(push.id))? } else { None };
     Ok(row.unwrap_or_default())
 }
 
-/// Assigns the variants of their persons to terminals, and returns those that are held out.
+/// Assigns each terminal its user's variant, and returns the terminals in a holdout variant. `persons` pairs each
+/// terminal number with a user number.
 pub(super) fn assign(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -78,7 +79,7 @@ pub(super) fn assign(
     Ok(held_out)
 }
 
-/// Returns those of `terminals` that have a variant.
+/// Returns those of `terminals` that are assigned the variant with the index `variant`.
 pub(super) fn among(
     tables: &impl Read,
     push: PushId,

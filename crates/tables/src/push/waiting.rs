@@ -1,8 +1,9 @@
 //! Keeps pushes for a user who has no terminal yet.
 //!
-//! Such a push has a late audience of one alias. If its release is due and the user has no terminal, it leaves the queue
-//! of releases but stays due. The command that gives the user a terminal finds it in the user's list, and releases it.
-//! Expiry, recall and hold need not know the list: it may name pushes that have stopped waiting.
+//! Such a push has a late audience of one alias. If its release is due and the user has no terminal, it leaves the
+//! queue of releases but stays due. The command that gives the user a terminal finds the push in the user's list of
+//! waiting pushes, and releases it. Expiry, recall and hold do not update that list, so it may name pushes that have
+//! stopped waiting.
 
 use cluster_proto::{
     AppId, Audience, Level, PushId, Qos,
@@ -34,7 +35,7 @@ impl Tables {
     }
 }
 
-/// The place of a new push in its user's list.
+/// The position of a new push in its user's list of waiting pushes.
 pub(crate) struct Place {
     app: AppId,
     user: String,
@@ -44,7 +45,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Gives a new push a late audience, and returns its place. `None` if it can go to the user's terminals right now.
+    /// Makes a new push for one user wait: gives it a late audience, and returns its position in the user's list.
+    /// Returns `None` if the push is not for exactly one alias, or can go to the user's terminals right now.
     pub(crate) fn find(
         txn: &Txn<'_>,
         push: &mut AcceptPush,
@@ -78,7 +80,7 @@ impl Place {
             .then_some(Refusal::TooManyWaiting(WAITING_PER_USER_MAX as u64))
     }
 
-    /// Enters the accepted push, and settles those that it replaces with an empty audience.
+    /// Appends the accepted push to the user's list. The waiting pushes that it replaces settle with an empty audience.
     pub(crate) fn take(mut self, txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
         for mut older in self.replaced {
             txn.delete(keys::audience_filter(older.id));
@@ -137,8 +139,9 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreErro
     Ok(())
 }
 
-/// Returns whether a push that waited for the user is due, because its release did not fit into the entry that gave the
-/// user a terminal. A newer push must neither overtake it nor fail to replace it.
+/// Returns whether a push that waited for the user is still in the release queue, because its release did not fit into
+/// the entry that gave the user a terminal. A newer push must then wait too, so that it neither overtakes that push nor
+/// fails to replace it. Always `false` below level 9.
 fn has_unreleased(txn: &Txn<'_>, app: AppId, user: &str) -> Result<bool, StoreError> {
     for id in list(txn, app, user)?.into_iter().rev() {
         let release = PushSets::open(txn, id)?.filter(lacks_audience).and_then(|push| push.row.release);

@@ -16,14 +16,15 @@ use crate::storage::{
     value::decode_set,
 };
 
-/// One of a push's sets.
+/// Names a set of terminals that is stored with a push, apart from its delivery states.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WakeSet {
-    /// The last attempt may have carried the message. A clear refusal removes the terminal again.
+    /// The terminal's latest wake attempt may have carried the message. If the push service clearly refuses it, the
+    /// terminal is removed again.
     Claimed,
-    /// The inbox or an earlier attempt may have carried the message.
+    /// The terminal's inbox or an earlier wake attempt may have carried the message.
     Exposed,
-    /// The terminals with this mark.
+    /// Waking the terminal had this result.
     Marked(Mark),
     /// The inbox returned the push.
     Fetched,
@@ -35,17 +36,18 @@ pub(crate) enum WakeSet {
     SupersededUnlessQuiet,
     /// The terminal was handed over to the fallback webhook.
     HandedOver,
-    /// The terminal was the first device of its user to be [enough](super::enough).
+    /// The terminal was the first device of its user to meet the push's option [enough](super::enough).
     First,
-    /// Another device of the terminal's user was enough.
+    /// Another device of the terminal's user met the push's `enough` option first.
     Dismissed,
     /// A connection has ended without acknowledging the push: see [`super::sets::written`].
     Written,
     /// A service accepted the wake for the terminal's native address.
     Native,
-    /// The numbers of the users that were handed over, and not of terminals.
+    /// The users that were handed over. This set holds user numbers instead of terminal numbers.
     HandedOverUsers,
-    /// The numbers that stand for named users who were handed over without a terminal.
+    /// The users that the audience names by alias, and that were handed over without a terminal. This set holds their
+    /// stand-in terminal numbers.
     HandedOverNames,
     /// The terminal opened the push by this button. A push needs no wake row for this set.
     Clicked(u8),
@@ -131,7 +133,7 @@ impl WakeSet {
     }
 }
 
-/// Returns a push's row, without a read in a cluster that never used wakes.
+/// Returns a push's wake row, if it has one. Reads nothing in a cluster that has never used wakes.
 pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<WakePushRow>, StoreError> {
     if txn.agreed.has_wakes { txn.read(&keys::wake_push(push)) } else { Ok(None) }
 }
@@ -157,7 +159,7 @@ pub(crate) fn claimed_or_exposed(
     Ok(WakeSet::Claimed.among(tables, push, terminals)? | WakeSet::Exposed.among(tables, push, terminals)?)
 }
 
-/// Queues a job if the push wakes. `id` is the push, or the wave that is being released.
+/// Queues a wake job if the push has wake options. `id` is the id of the push, or of the wave that is being released.
 pub(crate) fn queue(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -172,7 +174,7 @@ pub(crate) fn queue(
     Ok(())
 }
 
-/// Removes the rows of a purged push, and returns how many there were.
+/// Deletes the wake rows of a purged push, and returns how many there were.
 pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usize, StoreError> {
     if row(txn, push)?.is_none() {
         return Ok(0);

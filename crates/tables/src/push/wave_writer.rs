@@ -20,10 +20,11 @@ use crate::{
 
 /// The most steps of a paced release. A large audience at a slow pace is released in larger parts, less often.
 const STEPS_MAX: u64 = 4_096;
-/// Each step makes a wave for every text, so a push with many texts gets fewer steps.
+/// The most waves of a paced release. Each step makes a wave for every text, so a push with many texts gets fewer
+/// steps.
 const WAVES_MAX: u64 = 4 * STEPS_MAX;
 
-/// What the waves of one step have in common.
+/// Writes the waves of one release step, and holds the filters and options that they share.
 pub(super) struct WaveWriter<'a> {
     pub(super) filter: AudienceFilter,
     pub(super) by_user: ByUser,
@@ -80,8 +81,8 @@ impl WaveWriter<'_> {
         self.write(txn, sets, wave, slice, pending)
     }
 
-    /// Like [`Self::release`], from `cursor` on and as far as one step reaches. Returns whether the slice is finished, and
-    /// otherwise stores the next cursor.
+    /// Like [`Self::release`], but starts at the terminal number `cursor`, and stops when the step may read no more
+    /// users. Returns whether the slice is finished. If it is not, stores the next cursor.
     pub(super) fn release_step(
         &self,
         txn: &mut Txn<'_>,
@@ -90,7 +91,7 @@ impl WaveWriter<'_> {
         cursor: Option<u32>,
     ) -> Result<bool, StoreError> {
         let first = cursor.unwrap_or(0);
-        // Only stored members can describe a part of a slice.
+        // Only a localized push can release part of a slice, because only its waves store their members.
         let beyond = self.by_user.first_beyond_step(txn, sets, first)?.filter(|_| self.localized.is_some());
         if cursor.is_none() && beyond.is_none() {
             return self.release(txn, sets, slice).map(|()| true);
@@ -106,8 +107,8 @@ impl WaveWriter<'_> {
         Ok(beyond.is_none())
     }
 
-    /// Releases a localized push like one without a plan: its fallback and its best-effort subscribers are served even
-    /// if nobody is pending.
+    /// Releases a localized push to its whole audience at once. As for a push without a plan, its fallback deadline
+    /// starts and its best-effort subscribers receive it even if no terminal is pending.
     pub(super) fn release_all(&self, txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
         let (pending, expires_at_ms) = (sets.pending_in(txn, Slice::All)?, sets.row.expires_at_ms);
         let pending = self.pass(txn, sets, pending)?;
@@ -115,7 +116,7 @@ impl WaveWriter<'_> {
         self.write_by_text(txn, sets, pending, expires_at_ms).map(drop)
     }
 
-    /// Releases these pending terminals of a localized push.
+    /// Releases a localized push to the terminals in `pending`, for which it expires at `expires_at_ms`.
     pub(super) fn release_until(
         &self,
         txn: &mut Txn<'_>,
@@ -161,7 +162,7 @@ impl WaveWriter<'_> {
         Ok(slices)
     }
 
-    /// From now on, `pending` are owed the push under the id `wave`.
+    /// Stores one wave, so that `pending` are owed the push under the id `wave`, and tells the leader to dispatch it.
     fn write(
         &self,
         txn: &mut Txn<'_>,
@@ -211,8 +212,8 @@ impl WaveWriter<'_> {
     }
 }
 
-/// Returns whether a wave does not count as released at its push's acceptance. Log time may stand still, so for a push
-/// with a collapse key it also matters whether another push has taken an id in between.
+/// Returns whether a wave counts as released later than its push was accepted. Log time may stand still, so for a push
+/// with a collapse key that is also the case if another push has taken an id in between.
 fn is_late(txn: &Txn<'_>, sets: &PushSets, wave: PushId) -> Result<bool, StoreError> {
     if txn.now_ms() != sets.row.accepted_at_ms {
         return Ok(true);

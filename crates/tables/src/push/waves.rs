@@ -27,7 +27,7 @@ const LOOKED_UP_MAX: u64 = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Waves {
     all: Vec<(PushId, Slice)>,
-    /// The stored members, if the push is small.
+    /// The members of each wave that stores them. Loaded only for a small push.
     members: BTreeMap<PushId, RoaringBitmap>,
 }
 

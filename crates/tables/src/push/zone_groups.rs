@@ -41,7 +41,7 @@ impl ZoneGroups {
                 groups[index - wanted.start] |= part;
             }
         };
-        // Terminals without a zone are in no index, so finding them takes all zones.
+        // Terminals without a zone are in no index, so finding them requires reading all zones.
         if terminals.len() <= SMALL_AUDIENCE_MAX as u64 || wanted.contains(&self.default) {
             for (zone, part) in profile::by_zone(tables, self.app, &terminals)? {
                 if let Some(index) = self.by_zone.get(&zone) {
@@ -61,7 +61,8 @@ impl ZoneGroups {
     }
 }
 
-/// Returns the group of terminals without a zone, or with one that is newer than the push.
+/// Returns the index of the group for terminals that have no zone, or one that was unknown when the push was accepted.
+/// That is the group of the app's default zone, or else of UTC.
 pub(super) fn default_group(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<usize, StoreError> {
     let zone = profile::defaults(tables, app)?.time_zone;
     Ok(local.group_of(&zone).or_else(|| local.group_of("UTC")).unwrap_or(0))

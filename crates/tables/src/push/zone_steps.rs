@@ -1,8 +1,9 @@
 //! Decides to whom a push at a local time is released next.
 //!
-//! A *survey* finds all terminals that are in no wave yet and whose current zone's time has come, so a traveller is
-//! neither served twice nor forgotten. It reads the whole audience, and therefore runs only when a group of zones
-//! begins or ends, and once an hour. The other steps of a pace read only as far as their waves reach.
+//! A *survey* finds all terminals that are in no wave yet and whose current zone's time has come, so a terminal that
+//! changes its zone is neither served twice nor missed. It reads the whole audience, and therefore runs only when a
+//! group of zones begins or ends, and once an hour. The other steps of a paced release read only enough blocks to fill
+//! their waves.
 
 use cluster_proto::{
     State, TerminalNo,
@@ -18,6 +19,7 @@ use crate::{
 };
 
 const SECOND_MS: u64 = 1_000;
+/// How often a paced release rereads its whole audience, to find terminals that have changed zones.
 /// Apply depends on this.
 const SURVEY_EVERY_MS: u64 = 3_600 * SECOND_MS;
 
@@ -28,26 +30,26 @@ pub(super) struct Schedule<'a> {
     pub(super) pace: &'a Pace,
     /// A pace releases at least this many terminals at a time, which bounds the number of waves.
     pub(super) size_min: u64,
-    /// How many rows of users a wave may read, if the push depends on them.
+    /// How many rows of users a wave may read. `None` if the push has neither variants nor frequency caps.
     pub(super) rows_max: Option<usize>,
 }
 
-/// What is due now. Times are log times.
+/// One step of a release at a local time. Times are log times.
 #[derive(Debug, Default)]
 pub(super) struct Step {
     /// The terminals to release, and when the push expires for them.
     pub(super) due: Vec<(RoaringBitmap, u64)>,
-    /// The terminals for which it is too late.
+    /// The terminals that get no wave, because their zone is skipped or its time to live has ended.
     pub(super) missed: RoaringBitmap,
-    /// `None` if nobody is left.
+    /// When the next step is due, or `None` if no terminal is left.
     pub(super) next_ms: Option<u64>,
 }
 
 /// The unreleased terminals that a step has found.
 struct Found {
-    /// One set for each group that has begun.
+    /// The terminals in each group of zones whose time has come.
     by_group: Vec<RoaringBitmap>,
-    /// Whether there are no others.
+    /// Whether `by_group` is known to hold all unreleased pending terminals.
     is_everybody: bool,
 }
 
@@ -79,7 +81,7 @@ impl Schedule<'_> {
                     due_ms: spread::next_due_ms(due_ms, interval_ms, txn.now_ms()),
                     block: terminals.max().map_or(0, |no| TerminalNo(no).block()),
                     passed: pace.passed + terminals.len(),
-                    // Travellers may have joined since the survey.
+                    // Terminals may have moved into these zones since the survey.
                     waiting: pace.waiting.saturating_sub(size).max(surplus),
                 };
                 step.due.push((terminals, self.expires_at_ms(txn, group)));
@@ -100,7 +102,8 @@ impl Schedule<'_> {
         Ok(step)
     }
 
-    /// Finds more than a wave of terminals for each group that is due. Returns `None` if it is time for a survey.
+    /// For each group that is due, reads blocks until it has found more terminals than the next wave needs. Returns
+    /// `None` if the step needs `survey` instead.
     fn search_on(
         &self,
         txn: &Txn<'_>,
@@ -189,7 +192,7 @@ impl Schedule<'_> {
     }
 }
 
-/// Limits the size of a wave, and has the next one follow sooner.
+/// Limits a wave to `size_max` terminals, and shortens the interval to the next wave in proportion.
 fn shortened((size, interval_ms): (u64, u64), size_max: u64) -> (u64, u64) {
     if size <= size_max {
         (size, interval_ms)
@@ -198,7 +201,7 @@ fn shortened((size, interval_ms): (u64, u64), size_max: u64) -> (u64, u64) {
     }
 }
 
-/// Returns the time of the next step, if one now would concern no terminal.
+/// Returns when the next step is due, if a step taken now would find no terminal due. Otherwise returns `None`.
 pub(super) fn nobody_due_until(
     txn: &Txn<'_>,
     push: &PushSets,

@@ -1,14 +1,15 @@
-//! Takes the pending pushes from terminals whose session has ended, whose user has left, or that were deleted.
+//! Settles the pending pushes of terminals whose session has ended, whose user has signed out, or that were deleted.
+//! Such an event is a *cut-off*, and the pushes that it settles are those that it *takes*.
 //!
-//! A [`CutOff`] is settled at once as far as the entry's budget allows ([`sweep`]), and the rest is deferred. Until then
-//! the pushes count as pending, but the cut-off is in effect:
+//! A [`CutOff`] is settled at once as far as the entry's budget allows ([`sweep`]), and the rest is deferred. Until the
+//! deferred work is done, the pushes count as pending, but the cut-off is already in effect in two ways.
 //!
-//! - The terminal's backlog cannot be read, so a new connection or an inbox gets nothing.
-//! - Whatever would settle or release a push of a user who has left, wake the terminal for it, or select the terminal by it, asks
-//!   [`sign_outs`] first.
+//! First, the terminal's backlog cannot be read, so a new connection or an inbox gets nothing. Second, after a
+//! sign-out, any code that would settle or release one of the pushes, wake the terminal for it, or select the terminal
+//! by it, consults [`sign_outs`] first.
 //!
-//! A push of an ended session or a deleted terminal that expires or is recalled meanwhile gets that state instead, unless
-//! the cut-off counts it as sent.
+//! After a session's end or a terminal's deletion, a push that expires or is recalled before the deferred work reaches
+//! it settles as expired or cancelled instead, unless the cut-off counts it as sent.
 
 mod sweep;
 
@@ -28,8 +29,8 @@ use crate::{
     },
 };
 
-/// Cuts off the pushes that terminals of an app are owed now. Returns how many of them this has settled at once. `open`: see
-/// [`CutOff::open`].
+/// Cuts off the pushes that `terminals` are owed now, and defers what exceeds the entry's budget. `open` lists the
+/// terminals that are still connected ([`CutOff::open`]). Returns how many pending deliveries were settled at once.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -58,7 +59,8 @@ pub(crate) fn record(
     Ok(taken)
 }
 
-/// Continues consecutive items of one queue. Adds the terminals whose backlog can be read again to `freed`.
+/// Continues settling the deferred cut-offs in `items`, which are consecutive in `queue`. Once they are finished, adds
+/// the terminals that have no cut-off left, and whose backlog can thus be read again, to `freed`.
 pub(crate) fn step(
     txn: &mut Txn<'_>,
     (queue, app): (QueueId, AppId),
@@ -77,8 +79,8 @@ pub(crate) fn step(
     Ok(rest)
 }
 
-/// Adds the deferred cut-off with this ordinal to the counts of its terminals, or subtracts a settled one. Returns the terminals that have
-/// none left.
+/// Updates the `CutOffCount` of each terminal of a cut-off. `added` is the queue ordinal of a newly deferred cut-off,
+/// or `None` to remove a finished one. Returns the terminals that have no cut-off left.
 fn count(
     txn: &mut Txn<'_>,
     app: AppId,

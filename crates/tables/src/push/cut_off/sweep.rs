@@ -1,7 +1,7 @@
-//! Finds the pushes that cut-offs take, and settles them until the entry's budget is spent.
+//! Finds the pending pushes to which cut-offs apply, and settles them until the entry's budget is spent.
 //!
-//! The rows of blocks come before those of terminals, because between two steps a push can move from the former to the
-//! latter, but not back.
+//! The owed rows of blocks are scanned before those of single terminals, because between two steps a block's row can be
+//! replaced by rows of its terminals, but not the reverse.
 
 use std::collections::BTreeMap;
 
@@ -27,17 +27,17 @@ use crate::{
     },
 };
 
-// Apply depends on these constants. They are charged in addition to the changed rows.
+// Apply depends on these constants. Their costs are charged to the entry's budget in addition to the changed rows.
 
-/// Reading the sets of one block of a broad push, and recording their change.
+/// The cost, in rows, of reading the sets of one block of a broad push and recording their change.
 const ROWS_PER_BLOCK: usize = 16;
-/// Reading a push, and recording its change.
+/// The cost, in rows, of reading a push and recording its change.
 const ROWS_PER_PUSH: usize = 2;
 /// The number of cut-offs that are checked against a push for the cost of one row.
 const CUTS_PER_ROW: usize = 16;
 /// The estimated total cost of settling one of a terminal's own rows.
 const ROWS_PER_OWED: usize = 5;
-/// The number of young pushes that are listed for the cost of one row.
+/// The number of pushes in young bundles that are listed for the cost of one row.
 const YOUNG_PER_ROW: usize = 4;
 /// The rows of blocks are read in pages of this many.
 const PAGE_LEN: usize = 64;
@@ -46,23 +46,26 @@ const PAGE_LEN: usize = 64;
 pub(super) struct Sweep<'a> {
     app: AppId,
     cuts: Vec<Cut<'a>>,
-    /// Each terminal with the place of a cut-off that names it, sorted. Empty if there is only one cut-off.
+    /// Sorted pairs of a terminal and the index in `cuts` of a cut-off that names it. Empty if there is only one
+    /// cut-off.
     places: Vec<(u32, usize)>,
-    /// Whether the app's deferred sign-outs take precedence. They do unless these cut-offs are the first of them.
+    /// Whether the app's deferred sign-outs are applied to a push before `cuts`. They are, unless `cuts` are themselves
+    /// the head of the queue of sign-outs.
     follows_sign_outs: bool,
-    /// Whether the app's deferred endings take precedence, for the terminals that they count as sent.
+    /// Whether the app's deferred session ends and deletions take precedence, for the terminals that they count as
+    /// sent.
     follows_endings: bool,
-    /// How many pushes each cut-off has taken.
+    /// How many pending deliveries each of `cuts` has settled.
     taken: Vec<u64>,
     only_topics: bool,
     upto: PushId,
 }
 
-/// Pushes that were found in the rows of terminals, each with those terminals.
+/// The pushes found in the owed rows of single terminals, each with the terminals that are owed it.
 type Found = BTreeMap<PushId, RoaringBitmap>;
 
 impl<'a> Sweep<'a> {
-    /// `first_of`: the queue that begins with these cut-offs, if they are deferred.
+    /// Prepares to settle `cuts`. If they were deferred, `first_of` is the queue at whose head they are.
     pub(super) fn new(app: AppId, cuts: Vec<Cut<'a>>, first_of: Option<QueueId>) -> Self {
         let follows_sign_outs = first_of != Some(QueueId::SignOuts(app));
         let follows_endings = first_of != Some(QueueId::Endings(app));
@@ -93,7 +96,8 @@ impl<'a> Sweep<'a> {
         self.taken.iter().copied()
     }
 
-    /// Continues at `cursor`. Terminals that are owed nothing are finished even if the budget is spent.
+    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. Terminals that are owed
+    /// nothing are finished even if the budget is spent.
     pub(super) fn run(&mut self, txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
         let terminals = self.cuts.iter().map(|cut| &cut.terminals).union();
         if keys::is_owed_by_terminal(cursor) {
@@ -155,7 +159,8 @@ impl<'a> Sweep<'a> {
         Ok(rest)
     }
 
-    /// Adds what one terminal is owed to `found`, as far as there is `room`.
+    /// Adds the pushes that terminal `no` is owed to `found`. `room` is the number of rows that may still be examined;
+    /// if it runs out, returns the key at which to continue.
     fn find(
         &self,
         txn: &mut Txn<'_>,
@@ -172,7 +177,8 @@ impl<'a> Sweep<'a> {
         let rows_for_young = young.len() / YOUNG_PER_ROW;
         let is_meant =
             |push: PushId, value: &OwedValue| push <= self.upto && (value.topic || !self.only_topics);
-        // Each row with its push, if that is meant. A young push counts with the row that it gets when it is filed.
+        // Maps each owed key to its push, or to `None` if the cut-offs do not apply to that push. A push in a young
+        // bundle has no owed row yet, and is listed under the key that its row will have.
         let mut rows = BTreeMap::new();
         for (id, _) in young.into_iter().filter(|(push, value)| is_meant(*push, value)) {
             let key = PushSets::open_whole(txn, id)?.map(|push| keys::owed(push.row.options.urgent, no, id));
@@ -201,7 +207,7 @@ impl<'a> Sweep<'a> {
         Ok(None)
     }
 
-    /// Returns the places of at least those cut-offs that name any of `terminals`, in order.
+    /// Returns the ascending indexes in `cuts` of the cut-offs that name any of `terminals`, and possibly of others.
     fn concerning(&self, terminals: &RoaringBitmap) -> Vec<usize> {
         if terminals.len() >= self.cuts.len() as u64 {
             return (0..self.cuts.len()).collect();

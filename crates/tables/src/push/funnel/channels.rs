@@ -11,10 +11,11 @@ use crate::{
     storage::{db::Read, error::StoreError, keys},
 };
 
-/// The row of the terminals that nothing has reached.
+/// The name of the funnel row for the terminals that no channel has reached.
 const NONE: &str = "none";
 
-/// Returns the terminals of each channel. A woken terminal counts for its service even if it then acknowledges over MQTT.
+/// Returns the terminals of each channel. A woken terminal counts for its push service even if it then acknowledges
+/// over MQTT.
 ///
 /// Only `fallback` and `none` overlap other groups. Removing handed-over terminals from the channel that failed them
 /// would inflate its rates.
@@ -37,7 +38,7 @@ pub(super) fn of(
             take(service.name(), WakeSet::AcceptedBy(service).all(tables, push)?);
         }
         take("inbox", WakeSet::Fetched.all(tables, push)?);
-        // These count as sent because of a wake without a response.
+        // Exclude from `mqtt` the terminals that may count as sent only because a wake got no response.
         sent -= WakeSet::Claimed.all(tables, push)? | WakeSet::Exposed.all(tables, push)?;
     }
     take("mqtt", sent | delivered);

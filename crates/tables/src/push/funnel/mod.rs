@@ -22,11 +22,13 @@ use crate::{
 
 /// The ids of a campaign are read in pages of this length.
 const PAGE_LEN: usize = 10_000;
-/// The row of the terminals to which a push with variants was not released. No variant can have this name.
+/// The name of the funnel row for the terminals to which a push with variants was not released. No variant can have
+/// this name.
 const UNASSIGNED: &str = "(unassigned)";
-/// The order of [`TotalsRow::rows`].
+/// The breakdown that each element of [`TotalsRow::rows`] holds.
 const ROWS_OF_TOTALS: [FunnelBy; 3] = [FunnelBy::Language, FunnelBy::Channel, FunnelBy::Variant];
-/// Totals have this many rows of one kind, and one for all others. Apply depends on this.
+/// The most named rows in each breakdown of a campaign's totals. Further names are summed in the row `other`.
+/// Apply depends on this.
 const TOTALS_ROWS_MAX: usize = 256;
 
 /// The pushes that a funnel covers.
@@ -118,7 +120,7 @@ fn count(tables: &impl Read, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<
     Ok(funnel)
 }
 
-/// Returns the terminals of a push in each row that has any.
+/// Splits the terminals of a push into the named rows of the breakdown `by`. Omits empty rows.
 fn groups(
     tables: &impl Read,
     push: &PushSets,
@@ -145,7 +147,7 @@ fn groups(
     Ok(groups)
 }
 
-/// Adds the funnels of a push that is about to be purged.
+/// Adds the funnel counts of a push that is about to be purged to its campaign's `totals`.
 pub(crate) fn add_to_totals(
     tables: &impl Read,
     push: &PushSets,

@@ -66,7 +66,8 @@ pub struct FunnelCounts {
 }
 
 impl FunnelCounts {
-    /// Counts one set for each stage. `absorb` adds its second set to its first, and returns how many members were new.
+    /// Computes the counts from one set per stage. `absorb` adds its second argument to its first, and returns how many
+    /// members were new.
     pub(super) fn of<S: Default>(sets: &[S; STAGES], absorb: impl Fn(&mut S, &S) -> u64) -> Self {
         let new_in = |counted: &mut S, stage: Stage| absorb(counted, &sets[stage as usize]);
         let (states, opened) = (&mut S::default(), &mut S::default());
@@ -102,7 +103,8 @@ impl FunnelCounts {
             + self.collapsed
     }
 
-    /// Returns the share of those delivered that opened. Opening proves delivery, so the rate never exceeds 1.
+    /// Returns the fraction of the recipients with a delivery that opened a push, or `None` if there are none. Opening
+    /// counts as proof of delivery, so the rate never exceeds 1.
     pub fn open_rate(&self) -> Option<f64> {
         let reached = self.opened + self.unopened;
         (reached > 0).then(|| self.opened as f64 / reached as f64)

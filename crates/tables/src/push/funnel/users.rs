@@ -24,7 +24,7 @@ pub(super) struct UserStages {
 #[derive(Debug, Default)]
 struct Users {
     with_alias: UserSet,
-    /// The terminals that are their own user.
+    /// The terminals without an alias, each of which counts as one user.
     without_alias: RoaringBitmap,
 }
 
@@ -41,7 +41,7 @@ impl Users {
 }
 
 impl UserStages {
-    /// Adds a push. The history is read only once if the oldest comes first.
+    /// Adds the recipients in each stage of a push. If the oldest push is added first, `history` is read only once.
     pub(super) fn add(
         &mut self,
         tables: &impl Read,

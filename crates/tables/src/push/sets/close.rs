@@ -58,7 +58,8 @@ impl PushSets {
         Ok(())
     }
 
-    /// Updates the data that is derived from the states. A bundle maintains its own expiry and retention entries.
+    /// Removes settled terminals from the `collapsing` set, and marks the push as settled if nothing is pending. Moves
+    /// it from the expiry to the retention queue unless it is in a bundle, which maintains its own entries there.
     fn finish(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         debug_assert!(self.is_conserved(), "the states of push {} do not add up to its audience", self.id);
         if self.row.collapsing {

@@ -17,7 +17,7 @@ use crate::storage::{
 };
 
 impl PushSets {
-    /// Returns the message in the language of the part.
+    /// Returns the message. If the push was opened by a wave's id, the message has that wave's text.
     pub(crate) fn message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {
         self.message_in(tables, self.part.text())
     }

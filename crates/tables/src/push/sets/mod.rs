@@ -53,8 +53,8 @@ pub(crate) enum Home {
     Row,
     /// In a bundle.
     Bundle {
-        /// The id in the key of the message's row: the bundle's last id, or the push's own once the messages are stored
-        /// apart. The last id grows while the bundle is open, so apply must not read messages then.
+        /// The id in the key of the row that holds the message: the bundle's last id, or the push's own once each
+        /// message has its own row. The last id grows while the bundle is open, so apply must not read messages then.
         messages: PushId,
     },
 }

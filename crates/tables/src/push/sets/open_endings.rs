@@ -18,8 +18,8 @@ use crate::{
     storage::{blocks::by_block, db::Read, error::StoreError, keys, txn::Txn, value::decode_set},
 };
 
-/// Settles a push as sent for those of `terminals` that may have it according to such a cut-off. The caller closes the
-/// push.
+/// Settles a push as sent for those of `terminals` that may have it according to a deferred deletion or session end.
+/// The caller must close the push.
 #[inline]
 pub(super) fn settle(
     txn: &mut Txn<'_>,
@@ -56,7 +56,8 @@ pub(super) fn settle(
 }
 
 impl Verdict {
-    /// Settles as sent those that this would drop, but that may have the push according to a deferred ending.
+    /// Settles as sent the terminals that this verdict would drop, but that may have the push according to a deferred
+    /// deletion or session end.
     pub(in crate::push) fn yield_to_endings(
         &self,
         txn: &mut Txn<'_>,
@@ -66,7 +67,7 @@ impl Verdict {
     }
 }
 
-/// Returns those of `terminals` that were connected at a deferred ending.
+/// Returns those of `terminals` that were connected at a deletion or session end whose cut-off is still deferred.
 fn open_among(
     tables: &impl Read,
     push: &PushSets,

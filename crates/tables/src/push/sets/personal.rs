@@ -14,12 +14,12 @@ use crate::{
     },
 };
 
-/// Where the personal terminals of a push are recorded.
+/// Where a push records the terminals that its audience names by alias.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::push) enum Place {
     Nowhere,
     Row,
-    /// They are the whole audience, which the push's bundle notes.
+    /// The whole audience is named by alias, which a flag in the push's bundle records.
     Bundle,
 }
 

@@ -93,8 +93,8 @@ impl PushSets {
         Ok(self.row.release.is_none() || waves::with_terminal(tables, self.id, no)?.is_some())
     }
 
-    /// Ends the release of a withdrawn or settled push. A halted push keeps that phase, and from level 9 it still
-    /// awaits its recall.
+    /// Ends the release of a withdrawn or settled push. A halted push stays in the phase `Halted`, and from level 9 it
+    /// also stays in the queue of pushes to recall.
     pub(super) fn stop_release(&mut self, txn: &mut Txn<'_>) {
         let Some(release) = self.row.release else { return };
         if matches!(release.phase, ReleasePhase::Halted(_)) {
@@ -126,7 +126,7 @@ impl PushSets {
         scheduled::remove_if_over(txn, self.id, &self.row);
     }
 
-    /// Moves the start of a release that has not begun from `before_ms` to `from_ms`, and its expiry by the same
+    /// Moves the start of the push's time to live from `before_ms` to `from_ms`, which shifts its expiry by the same
     /// amount.
     pub(crate) fn live_from(
         &mut self,

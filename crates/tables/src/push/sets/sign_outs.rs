@@ -1,4 +1,5 @@
-//! Makes [deferred](crate::push::cut_off) sign-outs take effect for a push before their steps reach it, and counts the pushes that they take.
+//! Applies [deferred](crate::push::cut_off) sign-outs to a push on demand, before the deferred work reaches that push.
+//! Also counts the pushes that each sign-out settles.
 
 use std::collections::BTreeSet;
 
@@ -25,14 +26,15 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns how many pushes the last sign-out of this terminal alone has taken so far, if that was deferred.
+    /// Returns how many pushes the terminal's last sign-out has settled so far, or `None` if that sign-out was not
+    /// deferred. Sign-outs of several terminals at once are not counted.
     pub fn taken_in_steps(&self, no: TerminalNo) -> Option<u64> {
         self.ask(|view| read(view, &keys::taken_in_steps(no)))
     }
 }
 
-/// Settles a push for those of `terminals` that a deferred sign-out takes it from. Returns them; if there are any, the
-/// caller must close the push.
+/// Settles a push for those of `terminals` whose deferred sign-out applies to it, and returns them. If there are any,
+/// the caller must close the push.
 #[inline]
 pub(crate) fn settle(
     txn: &mut Txn<'_>,
@@ -54,7 +56,7 @@ pub(crate) fn settle(
     Ok(verdict.terminals())
 }
 
-/// Returns the `pending` terminals of a push without those that a deferred sign-out takes it from.
+/// Returns `pending` without the terminals for which a deferred sign-out will settle the push.
 pub(crate) fn without_taken(
     tables: &impl Read,
     push: &PushSets,
@@ -65,7 +67,8 @@ pub(crate) fn without_taken(
     Ok(pending - Verdict::new(tables, push, cuts.iter().enumerate(), &terminals)?.terminals())
 }
 
-/// Returns those of `terminals` that have a deferred sign-out and at least those sign-outs, in order.
+/// Returns those of `terminals` that have a deferred sign-out. Also returns those sign-outs in queue order, possibly
+/// among others of the app.
 fn concerning(
     tables: &impl Read,
     push: &PushSets,
@@ -93,7 +96,8 @@ fn concerning(
     Ok((signing_out, items.collect::<Result<_, _>>()?))
 }
 
-/// Stores how many pushes a deferred sign-out has taken at once, or removes the count of an earlier one.
+/// Starts the count of the pushes that a terminal's deferred sign-out has settled, at `taken`. `None` means that the
+/// sign-out was not deferred, and deletes the count of an earlier one.
 pub(crate) fn start_count(txn: &mut Txn<'_>, no: TerminalNo, taken: Option<u64>) -> Result<(), StoreError> {
     let key = keys::taken_in_steps(no);
     match taken {

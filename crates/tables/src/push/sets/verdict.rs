@@ -1,4 +1,5 @@
-//! Decides what cut-offs mean for one push. The result does not depend on how long after the cut-off it is asked for.
+//! Decides for which terminals cut-offs settle one push, and in which states. The result does not depend on how long
+//! after the cut-off it is computed.
 
 use cluster_proto::{
     DropReason, PushId, PushKind, State,
@@ -42,19 +43,19 @@ impl<'a> Cut<'a> {
     }
 }
 
-/// The terminals from which cut-offs take one push.
+/// The terminals for which cut-offs settle one push, with their final states.
 #[derive(Default)]
 pub(in crate::push) struct Verdict {
     by_state: Vec<(State, RoaringBitmap)>,
-    /// How many terminals each cut-off takes the push from, by its place in the list.
+    /// The index of each cut-off that applies, with the number of terminals for which it settles the push.
     pub(in crate::push) by_cut: Vec<(usize, u64)>,
-    /// The rows that were read beyond the few that every push needs.
+    /// The number of rows that were read beyond the few that every push needs.
     pub(in crate::push) rows_read: usize,
 }
 
 impl Verdict {
-    /// Decides for the terminals in `among`. Each cut-off comes with its place in their list. If several take the push from a
-    /// terminal, the first one decides.
+    /// Computes the verdict for the terminals in `among`. `cuts` yields each cut-off with its index. If several apply
+    /// to a terminal, the first decides.
     pub(in crate::push) fn new<'a>(
         tables: &impl Read,
         push: &PushSets,
@@ -66,7 +67,8 @@ impl Verdict {
         if pending.is_empty() {
             return Ok(verdict);
         }
-        // A late audience that was resolved after a cut-off has selected the terminal as it is since.
+        // A cut-off does not apply to a push whose late audience was resolved after it, because that audience selected
+        // the terminal in its new state.
         let frozen_at = match push.row.release {
             Some(_) => read::<u64>(tables, &keys::frozen_at(push.id))?,
             None => None,
@@ -162,7 +164,7 @@ fn read_personal(
     Ok(personal.into_bitmap())
 }
 
-/// What decides whether terminals may have received a push.
+/// The data from which a verdict decides whether terminals may have received a push.
 struct Facts {
     /// The released terminals, by the id under which they get the push.
     waves: Vec<(PushId, RoaringBitmap)>,
@@ -187,7 +189,8 @@ impl Facts {
         Ok(Self { waves, handed_out })
     }
 
-    /// Returns those of `terminals` that the push was released to up to the id `upto`, and those that may have it.
+    /// Returns those of `terminals` to which the push was released under an id up to `upto`, and the subset of them
+    /// that may have received it. `open` holds the connected terminals, and `handed` what they were handed, if known.
     fn released(
         &self,
         terminals: &RoaringBitmap,
@@ -209,7 +212,8 @@ impl Facts {
     }
 }
 
-/// Must be called when the late audience of a push is stored, so that no earlier cut-off takes that push.
+/// Records the number of the command that stores a push's late audience, so that no earlier cut-off applies to the
+/// push.
 pub(in crate::push) fn note_frozen(txn: &mut Txn<'_>, push: PushId) {
     if txn.agreed.deferred.items > 0 {
         txn.put(keys::frozen_at(push), &txn.head.commands.clone());

@@ -69,7 +69,7 @@ impl PushSets {
         in_flight: &RoaringBitmap,
     ) -> Result<(), StoreError> {
         let pending = self.pending_of(txn, terminals)? - self.taken_back(txn)?;
-        // The first cause wins: an earlier take-back, recall or expiry keeps its effect.
+        // The first cause wins: an earlier `take_back`, recall or expiry keeps its effect.
         if pending.is_empty() || self.row.withdrawn.is_some() {
             return Ok(());
         }
@@ -111,7 +111,8 @@ impl PushSets {
         if self.row.collapsing { taken_sets::all(tables, self.id) } else { Ok(RoaringBitmap::new()) }
     }
 
-    /// Returns the pending terminals that must not be handed the push, because it is replaced or taken back.
+    /// Returns the pending terminals that must not be handed the push, because a newer push has replaced it or
+    /// `take_back` has stopped it.
     pub(crate) fn collapsing(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
         if !self.row.collapsing {
             return Ok(RoaringBitmap::new());

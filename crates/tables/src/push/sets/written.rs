@@ -1,8 +1,9 @@
 //! Remembers the terminals to which a connection that has ended may have written a push. Such a push stays pending, but
 //! [settles](PushSets::settle) as sent instead of any state that says that the terminal did not get it.
 //!
-//! An edge reports the exact pushes before it reports the end of the connection. For an edge that cannot, the leader
-//! records what it had handed out, or else the terminals and the last push that they may have.
+//! An edge reports the exact pushes before it reports the end of the connection. If an edge cannot report them, the
+//! leader records the pushes that it had handed out. Failing that, it records the terminals and the highest push id
+//! that they may have.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -44,7 +45,8 @@ pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -
     WakeSet::Written.add(txn, push.id, &pending)
 }
 
-/// Applies `ConnectionsLost`. Once the entry's budget is spent, it reads no other rows, and a terminal may be in several.
+/// Applies `ConnectionsLost`: records that any push up to `upto` may have been written to `terminals`. Once the entry's
+/// budget is spent, the block's other rows are not tidied, so a terminal may be in several.
 pub(crate) fn record_lost(
     txn: &mut Txn<'_>,
     terminals: &TerminalSet,
@@ -62,7 +64,8 @@ pub(crate) fn record_lost(
     Ok(Applied::Done)
 }
 
-/// Leaves each terminal of `part` only with its highest push, which covers the others, and deletes the block's rows for
+/// Keeps each terminal of `part` only under its highest push id, which covers the lower ones: removes it from the
+/// block's rows below `upto`, or from `part` if it is in a row at or above `upto`. Also deletes the block's rows for
 /// purged pushes. This only saves space.
 fn keep_highest(
     txn: &mut Txn<'_>,
@@ -100,7 +103,7 @@ fn extend_to(txn: &mut Txn<'_>, push: PushId) {
     }
 }
 
-/// Returns whether [`among`] can find anybody for a push. `push` must not be the id of a wave.
+/// Returns whether [`among`] can return any terminal for a push. `push` must not be the id of a wave.
 pub(super) fn may_have_any(txn: &Txn<'_>, push: PushId) -> bool {
     push <= txn.agreed.written_upto
 }
@@ -140,7 +143,7 @@ pub(crate) fn among(
     Ok(written)
 }
 
-/// Removes the sets of purged pushes, which must ascend. Returns how many there were.
+/// Deletes the `Written` sets of purged `pushes`, which must ascend. Returns how many rows there were.
 pub(crate) fn forget(txn: &mut Txn<'_>, pushes: &[PushId]) -> Result<usize, StoreError> {
     let ends = pushes.first().zip(pushes.last()).filter(|(first, _)| may_have_any(txn, **first));
     let Some((first, last)) = ends else { return Ok(0) };
