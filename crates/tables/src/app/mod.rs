@@ -111,8 +111,8 @@ pub(super) fn create(txn: &mut Txn<'_>, name: String, quotas: Quotas) -> Result<
     Ok(Applied::App(app))
 }
 
-/// Hides the app. [`cluster_proto::command::CommandBody::RemoveApp`] then removes its data step by step, and its name and row last. Its
-/// number is never reused, so no credential that was issued for it can become valid again.
+/// Hides the app. [`cluster_proto::command::CommandBody::RemoveApp`] then removes its data step by step, and its name
+/// and row last. Its number is never reused, so no credential that was issued for it can become valid again.
 pub(super) fn delete(txn: &mut Txn<'_>, app: AppId) -> Result<Applied, StoreError> {
     if app == AppId::DEFAULT {
         return Ok(Applied::Refused(Refusal::DefaultApp));

@@ -146,8 +146,8 @@ pub(crate) fn check_terminals(
     Ok(Err(Refusal::TerminalQuota(most)))
 }
 
-/// Refuses bytes that would exceed the app's storage quota. `retained` is the new size of its retained messages, or
-/// `None` if that does not change.
+/// Refuses `of_push` more bytes if they would exceed the app's storage quota. `retained` is the new size of the app's
+/// retained messages, or `None` if that does not change.
 pub(crate) fn check_stored(
     tables: &impl Read,
     app: AppId,

@@ -27,7 +27,8 @@ pub(crate) fn caps(txn: &Txn<'_>, app: AppId, category: Option<&str>) -> Result<
     Ok(of(txn, app)?.map(|rules| rules.caps_of(category)).unwrap_or_default())
 }
 
-/// The row stays even if it has only defaults, because the leader finds by it the apps whose counts expire.
+/// Changes an app's rules. The row stays even if it has only defaults, because the leader uses it to find the apps
+/// whose counts for frequency caps must expire.
 pub(crate) fn set(txn: &mut Txn<'_>, app: AppId, change: RulesChange) -> Result<Applied, StoreError> {
     if !super::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Tables {
-    /// The setting that applies to an app's pushes.
+    /// Returns whether an app's pushes skip unregistered terminal ids or are refused.
     pub fn unknown_ids(&self, app: AppId) -> UnknownIds {
         if self.level() < Level::V0_2 {
             return UnknownIds::Refuse;

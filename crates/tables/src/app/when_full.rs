@@ -14,7 +14,8 @@ impl Tables {
     }
 }
 
-/// Always `false` below level 9, where the row cannot exist.
+/// Returns whether the app's publishers wait for a full backlog. Always `false` below level 9, where the row cannot
+/// exist.
 pub(crate) fn waits(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
     Ok(tables.show(&keys::waits_when_full(app), |_| ())?.is_some())
 }

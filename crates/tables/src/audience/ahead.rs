@@ -27,13 +27,16 @@ use crate::{
     terminal::departures,
 };
 
-/// A larger result would not fit into a log entry beside the largest message, so apply resolves that audience itself.
+/// The largest resolved audience that fits into a log entry beside the largest message. Apply resolves a larger one
+/// itself.
 const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
-/// The same for a late audience, whose command has no message, together with the terminals that have its push in flight.
+/// The size limit for a resolved late audience, whose command has no message. The sets of terminals with the push in
+/// flight, which that command may carry, count towards it.
 const LATE_SIZE_MAX: usize = PROPOSAL_LEN_MAX - 64 * 1024;
 /// The cost of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
-/// Many pushes share an entry, so one that reads each terminal may take only this part of the budget.
+/// Many pushes share an entry, so an audience that reads every terminal may use only the entry's budget divided by this
+/// number.
 const PUSHES_PER_STEP: u64 = 16;
 
 impl Tables {
@@ -50,8 +53,8 @@ impl Tables {
         self.ask(|view| Ok(saved::expanded(view, app, audience)?.is_ok_and(|it| mentions_campaign(&it))))
     }
 
-    /// Returns whether an entry must be committed before an audience is resolved ahead. A snapshot has the time of its last
-    /// entry, so on an idle cluster apply would find the result too old.
+    /// Returns whether an entry must be committed before an audience is resolved ahead. A snapshot has the time of its
+    /// last entry, so on an idle cluster apply would find the result too old.
     pub fn is_too_idle_to_resolve(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.applied().at_ms) >= departures::KEPT_MS / 5
     }
@@ -105,7 +108,8 @@ fn rows_in_apply(view: &View, app: AppId, audience: &Audience) -> Result<Option<
         return Ok(Some(0));
     }
     let for_names = audience.names() as u64 * ROWS_PER_NAME;
-    // A push that waits for one user must not get its audience from a snapshot that lacks the device.
+    // One name is always resolved in apply, because a push that waits for one user must not get its audience from a
+    // snapshot that lacks the new device.
     if for_names > step_rows.max(ROWS_PER_NAME) || mentions_campaign(&audience) {
         return Ok(None);
     }
@@ -165,12 +169,13 @@ fn for_log(
 ) -> Result<ResolvedAudience, StoreError> {
     let Head { index, at_ms, .. } = read(snapshot, &keys::head())?.unwrap_or_default();
     let Resolved { any, marked, personal, shown: _ } = resolved;
-    // Apply reads the marks of a topic's subscribers anyway.
+    // For a topic push, `confirm` gets `marked` from the subscriptions, which it reads anyway.
     let marked = if kind == PushKind::Topic { TerminalSet::new() } else { marked };
     Ok(ResolvedAudience { index, at_ms, others: any - &personal, personal, marked })
 }
 
-/// Returns the terminals of a new push: those that were `given`, if they are recent enough, or else resolved here.
+/// Returns the terminals of a new push. Uses `given`, the audience as resolved ahead, if it is recent enough, and
+/// otherwise resolves `audience` now.
 #[inline]
 pub(crate) fn resolve_or_confirm(
     txn: &mut Txn<'_>,
@@ -184,7 +189,8 @@ pub(crate) fn resolve_or_confirm(
     }
 }
 
-/// Returns what is left of an audience that was resolved earlier, or `None` if that was too long ago to tell.
+/// Returns an audience that was resolved ahead, without the terminals that were deleted, lost their user or
+/// unsubscribed since. Returns `None` if it was resolved too long ago to tell.
 pub(super) fn confirm(
     txn: &mut Txn<'_>,
     about: &About<'_>,

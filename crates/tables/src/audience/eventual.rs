@@ -2,7 +2,8 @@
 
 use cluster_proto::{Audience, campaign::Who};
 
-/// Saved audiences must have been expanded.
+/// Returns an audience that also selects the terminals that may come to match `audience` as the pushes that it names
+/// progress. Saved audiences must have been expanded.
 pub(super) fn widened(audience: &Audience) -> Audience {
     bound(audience, true)
 }

@@ -63,7 +63,8 @@ pub(super) fn evaluate(
             let mut resolved = Resolved::of(plan.among_registered(source, &given)?.into());
             if !given.subscribers.is_empty() && source.marks_subscribers() {
                 let given = Given { subscribers: BTreeMap::new(), ..given };
-                // A plan has already evaluated its `users`, with the subscribers.
+                // A plan evaluates its `users` terms when it is built, with the subscribers. If one of them mentions
+                // the topic, the plan must be built again without them.
                 let is_stale =
                     audience.mentions(&|part| matches!(part, Audience::Users(of) if of.mentions_topic()));
                 let fresh = is_stale.then(|| Plan::new(source, audience, about, &given)).transpose()?;
@@ -101,7 +102,7 @@ fn by_alias(
 #[derive(Clone)]
 struct Given<'a> {
     app: AppId,
-    /// If set, `users` needs to be right only for these terminals, because no others can be selected.
+    /// If set, the audience can select only these terminals, so a `users` term need not be evaluated for others.
     scope: Option<RoaringBitmap>,
     users: &'a users::Cache,
     /// The topic's subscribers by block. Empty unless the expression mentions the topic.
@@ -114,7 +115,7 @@ fn blocks_of(set: &TerminalSet) -> BTreeMap<u16, RoaringBitmap> {
     by_block(&set.bitmap()).into_iter().collect()
 }
 
-/// An expression whose names have been looked up.
+/// An audience expression whose terminal ids, aliases and pushes have been looked up.
 enum Plan {
     /// A set that is already loaded, by block.
     Set(BTreeMap<u16, RoaringBitmap>),
@@ -372,7 +373,8 @@ impl Plan {
     }
 }
 
-/// `tag:a<=1` is also how the tag with the key `a<` is written. Returns that key if the app has it.
+/// Returns the tag key `a<` for the comparison `tag:a<=1` (and likewise for `>=`) if the app has such a key, because
+/// the same text also means the tag `a<` with the value `1`.
 pub(super) fn key_with_sign(
     tables: &impl Read,
     app: AppId,

@@ -11,7 +11,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the tag keys in an audience, and in the saved audiences that it names, that none of the app's terminals has.
+    /// Returns the tag keys in an audience, and in the saved audiences that it names, that none of the app's terminals
+    /// has.
     pub fn unknown_tag_keys(&self, app: AppId, audience: &Audience) -> BTreeSet<String> {
         self.ask_snapshot(|tables| {
             let mut unknown = BTreeSet::new();

@@ -1,7 +1,8 @@
 //! Recognises erased users in stored data.
 //!
-//! Nothing indexes pushes, events or audit records by user. So an erasure only stores the name, readers hide what matches
-//! it, and a [sweep](crate::spanning::sweep) that all recent erasures share removes that data and then the name.
+//! Nothing indexes pushes, events or audit records by user. So an erasure only stores the name, readers hide what
+//! matches it, and a [sweep](crate::spanning::sweep) that all recent erasures share removes that data and then the
+//! name.
 
 pub(crate) mod text;
 
@@ -23,10 +24,11 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// So many erased names are compared with the beginning of a name. Apply depends on this.
+/// The most erased aliases that are compared with a truncated name. If that many begin with it, it counts as erased.
+/// Apply depends on this.
 const COMPLETIONS_MAX: usize = 64;
 
-/// The unfinished erasures of an app that has some.
+/// An app that has unfinished erasures. The methods look up its erased users and terminals.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Erased(AppId);
 
@@ -43,7 +45,8 @@ impl Erased {
         read(tables, &keys::erased_terminal(self.0, id.as_str()))
     }
 
-    /// Returns whether a candidate can be the name of a user whose erasure `covers` the text.
+    /// Returns whether a candidate can be the alias of an erased user. `covers` says whether an erasure applies to the
+    /// text in which the candidate was found.
     fn has_name(
         self,
         tables: &impl Read,
@@ -62,7 +65,7 @@ impl Erased {
         Ok(is_erased)
     }
 
-    /// Returns whether the user whom a push calls by this name is erased.
+    /// Returns whether the user with this alias was erased after `push` was accepted.
     pub(crate) fn has_user(self, tables: &impl Read, push: PushId, alias: &str) -> Result<bool, StoreError> {
         Ok(self.user(tables, alias)?.is_some_and(|row| push <= row.push))
     }
@@ -153,7 +156,8 @@ impl Erased {
         }
     }
 
-    /// Replaces the erased users in a record. Returns whether it had any, and about how many rows were read.
+    /// Replaces the aliases of erased users in an audit record. Returns whether it had any, and about how many rows
+    /// were read.
     pub(crate) fn redact_record(
         self,
         tables: &impl Read,
@@ -173,7 +177,7 @@ impl Erased {
     }
 }
 
-/// Unlike [`Iterator::all`], returns `false` for no items.
+/// Returns whether `holds` is true for all items. Unlike [`Iterator::all`], returns `false` for no items.
 fn all<'a, T>(items: &'a [T], holds: impl Fn(&'a T) -> Result<bool, StoreError>) -> Result<bool, StoreError> {
     for item in items {
         if !holds(item)? {

@@ -1,17 +1,17 @@
 //! Finds and replaces names in the texts of audiences and audit records.
 //!
-//! Released versions have stored these as text, which may be cut off and in which some names have no quotes. So this
-//! module lists every place that can be a name, and the caller says which of them are erased.
+//! The stored texts may be truncated, and some names in them have no quotes. So this module lists every place that can
+//! be a name, and the caller says which of them are erased.
 
 use std::ops::Range;
 
 use crate::storage::error::StoreError;
 
-/// Replaces a name in a text.
+/// The text that replaces an erased name.
 pub(super) const PLACEHOLDER: &str = "\"(erased)\"";
-/// Ends an audit record that was cut off. A count or an error may follow.
+/// Marks where an audit record was truncated. A count or an error may follow.
 const ELLIPSIS: char = '…';
-/// Follows the audience in the audit record of a push.
+/// The separator between the audience and the labels in the audit record of a push.
 const LABELS: &str = "; label ";
 
 /// A place in a text that can be a name.
@@ -50,7 +50,8 @@ pub(super) fn in_record(text: &str) -> Vec<Candidate> {
     all
 }
 
-/// Returns the candidates in the audit record of an opt-out. Its items are separated by `, `, which a name can contain too.
+/// Returns the candidates in the audit record of an opt-out. Its items are separated by `, `, which a name can contain
+/// too.
 pub(super) fn in_list(text: &str) -> Vec<Candidate> {
     let mut ends: Vec<_> =
         text.match_indices(", ").map(|(at, _)| (at, false)).chain([(text.len(), false)]).collect();
@@ -59,7 +60,7 @@ pub(super) fn in_list(text: &str) -> Vec<Candidate> {
     for (at, term) in text.match_indices("alias:").filter(|(at, _)| *at == 0 || text[..*at].ends_with(' ')) {
         let start = at + term.len();
         for &(end, is_cut) in ends.iter().filter(|(end, _)| *end > start) {
-            // The cut may have fallen into the separator.
+            // The text may have been truncated between the comma and the space.
             let bare = text[start..end].strip_suffix(',').filter(|_| is_cut);
             all.extend(bare.map(|name| Candidate {
                 place: start..end - 1,
@@ -72,7 +73,8 @@ pub(super) fn in_list(text: &str) -> Vec<Candidate> {
     all
 }
 
-/// Returns a text without the candidates for which `is_erased` holds, or `None` if it has none.
+/// Returns `text` with `PLACEHOLDER` in place of the candidates for which `is_erased` holds, or `None` if there are
+/// none.
 pub(super) fn redacted(
     text: &str,
     mut candidates: Vec<Candidate>,
@@ -122,7 +124,7 @@ pub(crate) fn names_in(text: &str) -> Vec<(Range<usize>, String)> {
 fn value(text: &str) -> (usize, String) {
     let Some(quoted) = text.strip_prefix('"') else {
         let len = text.find(|c: char| c.is_whitespace() || "(),".contains(c)).unwrap_or(text.len());
-        // An audit record continues after a semicolon and a space.
+        // In an audit record, `LABELS` may follow the name. Its semicolon is not part of the name.
         let bare = text[..len]
             .strip_suffix(';')
             .filter(|_| text[len..].starts_with(&LABELS[1..]))

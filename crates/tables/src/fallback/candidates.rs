@@ -1,4 +1,5 @@
-//! The candidates of one step of a deadline, which are sets of terminals by the code of their state.
+//! Operations on the *candidates* of a fallback deadline: the terminals that one step may hand over, grouped by the
+//! code of their delivery state.
 
 use cluster_proto::{
     TerminalSet,
@@ -19,8 +20,8 @@ pub(super) fn remove(by_state: &mut Vec<(u8, TerminalSet)>, terminals: &Terminal
     by_state.retain(|(_, set)| !set.is_empty());
 }
 
-/// Moves some terminals, if there are any, from `by_state` to a later deadline, and returns its ordinal. The caller writes
-/// `row`.
+/// Moves `terminals` from `by_state` to a new deadline at `due_ms`. Returns that deadline's ordinal, or `None` if
+/// `terminals` is empty. The caller must store `row`.
 pub(super) fn postpone(
     txn: &mut Txn<'_>,
     push: &PushSets,

@@ -1,5 +1,5 @@
-//! Processes the fallback deadlines of each app, earliest first. A deadline records its progress, so that a large audience takes many
-//! small log entries, and each terminal is decided once.
+//! Processes the fallback deadlines of each app, earliest first. A deadline records its progress, so that a large
+//! audience takes many small log entries, and each terminal is decided once.
 
 use cluster_proto::{
     AppId, TerminalNo, TerminalSet,
@@ -33,7 +33,8 @@ const DEADLINE_COST: u64 = 8;
 /// With a fallback per user, each terminal counts as this many. Apply depends on this.
 const USER_COST: u64 = 8;
 
-/// Returns the keys that one step can reach: those of one app, or of all.
+/// Returns the keys of the earliest due deadlines, of one app or of all, as many as a step of `limit` terminals can
+/// process.
 pub(super) fn earliest(
     tables: &impl Read,
     app: Option<AppId>,
@@ -43,7 +44,8 @@ pub(super) fn earliest(
     timers::due(tables, Queue::Fallback, app, due_before_ms, limit.div_ceil(DEADLINE_COST) as usize)
 }
 
-/// Gives each of `apps` an equal part of `limit`. Without `apps`, takes the earliest deadlines.
+/// Processes due deadlines for about `limit` terminals. Each of `apps` gets an equal part of `limit`. If `apps` is
+/// empty, processes the earliest deadlines of all apps.
 pub(super) fn step(
     txn: &mut Txn<'_>,
     apps: &[AppId],
@@ -70,7 +72,8 @@ pub(super) fn step(
     Ok(Applied::Done)
 }
 
-/// Removes up to `limit` deadlines and searches of an app whose pushes are gone, and returns how many they were.
+/// Removes up to `limit` entries from the fallback queue of a deleted app whose pushes are gone, and returns how many
+/// it removed.
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
     let all = timers::due(txn, Queue::Fallback, Some(app), u64::MAX, limit)?;
     for key in &all {
@@ -95,12 +98,13 @@ fn take(
     let due_ms = keys::time_of(&key).ok_or_else(|| StoreError::damaged("deadline key", &key))?;
     let deadline = txn.read::<DeadlineRow>(&key)?;
     let app = if app.is_some() { app } else { timers::owner(txn, Queue::Fallback, &key)? };
-    // While the index is being built, the app of a purged push is unknown. Its next turn removes the row that stays.
+    // While the index of timers by app is being built, the app of a purged push is unknown. Its index row then stays
+    // until that app's next turn.
     txn.delete_timer(app.unwrap_or(timers::NO_APP), key);
     deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }
 
-/// Decides on up to `limit` terminals, and returns the cost in terminals.
+/// Hands over, postpones or skips up to `limit` terminals of a deadline, and returns the cost in terminals.
 fn process(
     txn: &mut Txn<'_>,
     due_ms: u64,

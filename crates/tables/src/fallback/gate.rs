@@ -37,7 +37,8 @@ impl Tables {
         })
     }
 
-    /// Returns whether deadlines and posts wait, because fallbacks are being held after a loss of data.
+    /// Returns whether deadlines and posts must wait, because the deferred work that holds fallbacks after a loss of
+    /// data is unfinished.
     pub fn is_holding_fallbacks(&self) -> bool {
         self.deferred_by(QueueId::Fallbacks).is_some()
     }
@@ -47,12 +48,13 @@ pub(super) fn of(tables: &impl Read, app: AppId) -> Result<GateRow, StoreError> 
     Ok(read(tables, &keys::fallback_gate(app))?.unwrap_or_default())
 }
 
-/// See [`Tables::is_holding_fallbacks`].
+/// Returns whether deadlines and posts must wait, because the deferred work that holds fallbacks after a loss of data
+/// is unfinished. See [`Tables::is_holding_fallbacks`].
 pub(super) fn is_holding(tables: &impl Read) -> Result<bool, StoreError> {
     Ok(!deferred::ordinals(tables, QueueId::Fallbacks)?.is_empty())
 }
 
-/// Orders the positions in one stream.
+/// Returns a key by which the positions in one stream can be compared.
 pub(super) fn rank(place: StreamCursor) -> (u64, u64) {
     (place.index(), place.skip())
 }

@@ -1,8 +1,8 @@
 //! Holds the unfinished fallbacks after a restore or a loss of data, until an operator decides on them.
 //!
 //! The lost entries may have contained receipts, recalls and posts, and a terminal cannot repeat a receipt while it is
-//! offline or after the push has expired. So the deadlines of such a push still run, but one that would hand a terminal
-//! over is set aside. Items not known to be posted leave the stream, and get a new deadline.
+//! offline or after the push has expired. So the deadlines of a held fallback are still processed, but a deadline that
+//! would hand a terminal over is set aside. Items not known to be posted leave the stream, and get a new deadline.
 
 use cluster_proto::{
     AppId, DropReason, Level, PushId, State,
@@ -74,7 +74,7 @@ impl Tables {
         apps.into_iter().filter(|(app, _)| !self.held_fallbacks(*app, 1).is_empty()).collect()
     }
 
-    /// Returns whether a push's fallback is held. The push must be named by its own id.
+    /// Returns whether a push's fallback is held. `push` must be its own id, not that of one of its waves.
     pub fn is_fallback_held(&self, push: PushId) -> bool {
         self.ask(|view| match stream::open(view, push)? {
             Some((push, _)) => is_held(view, &push),
@@ -96,7 +96,7 @@ fn is_released(push: &PushSets) -> bool {
     push.row.release.is_none_or(|release| release.phase == ReleasePhase::Done)
 }
 
-/// Returns whether [`begin`] would hold anything. Reads without a limit.
+/// Returns whether [`begin`] would hold anything. May read every push that has a fallback.
 pub(crate) fn is_needed(txn: &Txn<'_>) -> Result<bool, StoreError> {
     for key in txn.keys(&keys::has_fallbacks(), usize::MAX)? {
         if let Some(push) = keys::push_of(&key)
@@ -117,7 +117,8 @@ pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     deferred::append(txn, QueueId::Fallbacks, Work::HoldFallbacks(upto))
 }
 
-/// Continues [`Work::HoldFallbacks`]: first through the pushes, and then through the batches, whose keys follow.
+/// Continues [`Work::HoldFallbacks`]: holds the unfinished fallbacks of the pushes up to `upto`, and then reopens the
+/// unposted batches. One cursor serves both, because the keys of batches sort after those of pushes.
 pub(crate) fn step(txn: &mut Txn<'_>, upto: PushId, cursor: &Key) -> Result<Rest, StoreError> {
     let (pushes, rest) =
         deferred::page(txn, &keys::has_fallbacks(), cursor, txn.budget.items(ROWS_PER_ITEM))?;
@@ -142,7 +143,8 @@ pub(crate) fn step(txn: &mut Txn<'_>, upto: PushId, cursor: &Key) -> Result<Rest
     Ok(rest)
 }
 
-/// Returns a push if the lost entries may have decided its fallback. A release that is not yet due cannot have begun.
+/// Returns the push if the lost entries may have decided its fallback: it has an open deadline or an unposted batch, or
+/// its release may have continued. A release that is not yet due cannot have begun.
 fn unfinished(txn: &Txn<'_>, push: PushId) -> Result<Option<PushSets>, StoreError> {
     let Some((push, row)) = stream::open(txn, push)? else { return Ok(None) };
     let may_have_continued = push.row.release.is_some_and(|release| match release.phase {
@@ -156,7 +158,8 @@ fn unfinished(txn: &Txn<'_>, push: PushId) -> Result<Option<PushSets>, StoreErro
     Ok(is_unfinished.then_some(push))
 }
 
-/// Moves the unposted terminals of a batch to a new deadline. The batch stays, because it links its push's batches.
+/// Moves the unposted terminals of a batch to a new deadline. The emptied batch stays, because it links to its push's
+/// previous batch.
 fn reopen(txn: &mut Txn<'_>, key: Key) -> Result<(), StoreError> {
     let (app, number) =
         keys::app_of(&key).zip(keys::batch_of(&key)).ok_or_else(|| StoreError::damaged("batch key", &key))?;
@@ -176,7 +179,8 @@ fn reopen(txn: &mut Txn<'_>, key: Key) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// If the push's fallback is held, stores a deadline that has left its queue and returns `true`.
+/// If the push's fallback is held, stores the deadline until an operator decides, and returns `true`. The caller has
+/// already removed the deadline from its queue.
 pub(super) fn set_aside(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -189,7 +193,8 @@ pub(super) fn set_aside(
     Ok(is_held)
 }
 
-/// Must be called when a push has no open deadline left. Unless more waves follow, nothing remains to decide.
+/// Stops holding a push's fallback unless more waves follow, because nothing remains to decide. Must be called when the
+/// push has no open deadline left.
 pub(super) fn end_if_released(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if is_released(push) && is_held(txn, push)? {
         txn.delete(keys::held_fallback(push.row.app, push.id));

@@ -46,7 +46,7 @@ impl Tables {
         self.view().agreed.has_fallbacks
     }
 
-    /// Returns the fallback of a push, which must be named by its own id.
+    /// Returns the fallback of a push. `push` must be its own id, not that of one of its waves.
     pub fn fallback(&self, push: PushId) -> Option<FallbackRow> {
         self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
     }
@@ -71,7 +71,7 @@ impl Tables {
         apps.into_iter().flat_map(zones).collect()
     }
 
-    /// Returns whether a push's fallback hands over users. The push must be named by its own id.
+    /// Returns whether a push's fallback hands over users. `push` must be its own id, not that of one of its waves.
     pub fn is_fallback_per_user(&self, push: PushId) -> bool {
         self.ask(|view| names::count(view, push)).is_some()
     }
@@ -87,7 +87,7 @@ impl Tables {
     }
 }
 
-/// `apps` take turns in a hand-over.
+/// Applies a `FallbackChange`. Only `HandOver` uses `apps`: those are the apps whose deadlines it processes.
 pub(super) fn change(
     txn: &mut Txn<'_>,
     apps: &[AppId],
@@ -101,7 +101,7 @@ pub(super) fn change(
             due::step(txn, apps, due_before_ms, limit.into(), &local_minutes)
         }
         FallbackChange::Update { app, budget, outage_wait_ms } => gate::change(txn, app, |gate| {
-            // A longer period must not revive one that has ended.
+            // Clear the count of a budget period that has ended, so that a longer period does not bring it back.
             gate.used = gate.used_at(now_ms);
             gate.budget = budget.unwrap_or(gate.budget);
             gate.outage_wait_ms = outage_wait_ms.unwrap_or(gate.outage_wait_ms);

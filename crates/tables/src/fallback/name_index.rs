@@ -20,12 +20,12 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// Also the length of the longest short list.
+/// The number of rows over which a long list of names is spread. A list with up to this many names is short.
 pub(super) const BUCKETS: u64 = 256;
-/// So many newer pushes are examined for a name, and as many of those with long lists.
+/// The most newer pushes that are examined for a name. The limit applies separately to short and long lists.
 const NEWER_MAX: u64 = 64;
 
-/// The top bit keeps a hash apart from the buckets.
+/// Hashes a name. The top bit is set, so that a hash never equals a bucket number.
 fn hash(name: &str) -> u64 {
     xxh3_64(name.as_bytes()) | 1 << 63
 }
@@ -44,7 +44,7 @@ pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, names: &[String]) {
     }
 }
 
-/// Returns the index keys of a push that has these names, or more than one row of names if `None`.
+/// Returns the keys of a push's index rows. `names` is its list of names if that is short, and `None` if it is long.
 pub(super) fn index_keys(push: &PushSets, names: Option<&[String]>) -> Vec<Key> {
     let Some(keyed) = push.keyed() else { return Vec::new() };
     let rows: Vec<_> =
@@ -66,7 +66,7 @@ pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets, name: &str) -> Result<(
     Ok(())
 }
 
-/// Returns the pushes after this one that have its collapse key and name a user, and how many rows were read.
+/// Returns the newer pushes that have this push's collapse key and name the user `name`, and how many rows were read.
 pub(super) fn newer(txn: &Txn<'_>, push: &PushSets, name: &str) -> Result<(Vec<PushId>, u64), StoreError> {
     let Some(keyed) = push.keyed() else { return Ok(Default::default()) };
     let (hash, mut found, mut rows) = (hash(name), Vec::new(), 0);

@@ -1,7 +1,7 @@
-//! Stores the users that the audience of a push with a fallback per user names.
+//! Stores the aliases that a push's audience names, if the push's fallback is per user.
 //!
-//! Each has a number that no terminal has, under which it passes through deadlines and the stream like a terminal. So a
-//! user is handed over even without a device.
+//! Each name gets a number that no terminal has, under which it passes through deadlines and the stream like a
+//! terminal. So a user is handed over even without a device.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::{
     terminal::users::NO_TERMINAL_FIRST,
 };
 
-/// The names in one row. Apply depends on this.
+/// The number of names in one row. Apply depends on this.
 const ROW_LEN: u32 = name_index::BUCKETS as u32;
 
 /// Returns the keys of all rows about the names of a push.
@@ -35,7 +35,7 @@ pub(super) fn stored_keys(txn: &Txn<'_>, push: &PushSets) -> Result<Vec<Key>, St
     Ok(all)
 }
 
-/// Returns the users all of whose devices an audience selects, whatever those are.
+/// Returns the aliases that an audience names without further conditions, so that it selects all their devices.
 pub fn in_audience(audience: &Audience) -> BTreeSet<String> {
     match audience {
         Audience::Aliases(names) => names.iter().cloned().collect(),
@@ -45,7 +45,7 @@ pub fn in_audience(audience: &Audience) -> BTreeSet<String> {
     }
 }
 
-/// Makes the fallback of a new push one per user.
+/// Makes the fallback of a new push per user: stores and indexes its `names`, and starts their deadline.
 pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, names: BTreeSet<String>) -> Result<(), StoreError> {
     let (count, names) = (names.len() as u32, Vec::from_iter(names));
     txn.put(keys::fallback_per_user(push), &count);
@@ -100,7 +100,7 @@ pub(super) fn of(
     Ok(found)
 }
 
-/// Empties the erased names of a push, and returns how many names it has.
+/// Replaces the erased names of a push with empty strings, and returns how many names it has in all.
 pub(crate) fn remove_erased(txn: &mut Txn<'_>, push: &PushSets, erased: Erased) -> Result<usize, StoreError> {
     let mut count = 0;
     // The first key is that of the count.

@@ -1,6 +1,6 @@
 //! Applies collapse keys to [named users](super::names), who may have no terminal for which a push could be superseded.
 //!
-//! A name is dropped at its deadline if a newer push with the same key will give that user an item.
+//! A name is dropped at its deadline if a newer push with the same collapse key will hand that user over instead.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -15,7 +15,8 @@ use crate::{
     terminal::categories,
 };
 
-/// Examining a newer push counts as this many terminals of a step, and a row of the index as one. Apply depends on this.
+/// The cost, in terminals of a step, of examining a newer push. Reading a row of the index costs one.
+/// Apply depends on this.
 const PUSH_COST: u64 = 8;
 
 /// The named candidates that one step has examined.
@@ -64,17 +65,19 @@ pub(super) fn examine(
     Ok(examined)
 }
 
-/// Returns whether a push that waited for a device was replaced: before its time, or by one that its user is sure to get.
+/// Returns whether a push that waited for a device was replaced, either before its release was due or by a push that
+/// its user is sure to get.
 fn is_replaced_while_waiting(txn: &Txn<'_>, push: &PushSets) -> Result<bool, StoreError> {
     let Some(id) = push.row.replaced_by.filter(|_| push.row.audience_len == 0) else { return Ok(false) };
-    // The replacement settled the push.
+    // Being replaced settled the push, so `settled_at_ms` is the time of the replacement.
     if push.row.settled_at_ms.is_some_and(|at_ms| at_ms < released_ms(push)) {
         return Ok(true);
     }
     PushSets::open_whole(txn, id)?.map_or(Ok(false), |newer| is_for_same_users(txn, push, &newer))
 }
 
-/// Returns whether a push was released after an older one, and gives its users their items.
+/// Returns whether the fallback of the push `id` replaces that of `older` for the users that both name. For that, `id`
+/// must be fully released, not before `older`, and not called off, and neither push may go by local time.
 fn takes_place(txn: &Txn<'_>, older: &PushSets, id: PushId) -> Result<bool, StoreError> {
     let Some(newer) = PushSets::open_whole(txn, id)? else { return Ok(false) };
     Ok(newer.row.release.is_none_or(|release| release.phase == ReleasePhase::Done)
@@ -85,7 +88,8 @@ fn takes_place(txn: &Txn<'_>, older: &PushSets, id: PushId) -> Result<bool, Stor
         && is_for_same_users(txn, older, &newer)?)
 }
 
-/// Returns `false` if an opt-out, a cap or a holdout could stop only the newer push.
+/// Returns whether every user who would get `older` also gets `newer`: no opt-out, frequency cap or holdout can stop
+/// only the newer push.
 fn is_for_same_users(txn: &Txn<'_>, older: &PushSets, newer: &PushSets) -> Result<bool, StoreError> {
     let category = categories::of_push(txn, newer.id)?;
     Ok(!variants::of(txn, newer)?.0.iter().any(|variant| variant.is_holdout)

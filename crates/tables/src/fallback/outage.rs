@@ -1,8 +1,8 @@
-//! Postpones the hand-over of a terminal until it has had time to reconnect or be woken after an outage of the cluster or
-//! the loss of its edge.
+//! Postpones the hand-over of a terminal until it has had time to reconnect or be woken after an outage of the cluster
+//! or the loss of its edge.
 //!
-//! Such terminals get a further deadline. The number of these is limited, so that a series of failures cannot postpone a
-//! terminal for ever.
+//! Such terminals get a further deadline. The number of these is limited, so that a series of failures cannot postpone
+//! a terminal for ever.
 
 use std::ops::RangeInclusive;
 
@@ -27,13 +27,14 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// Limits the default wait. Clients back off for up to 30 s, and quiet hours promise 5 minutes.
+/// The bounds of the default wait after an outage, which is otherwise the fallback's own delay. Clients back off for up
+/// to 30 s, and quiet hours promise 5 minutes.
 const DEFAULT_WAIT_MS: RangeInclusive<u64> = 60_000..=300_000;
 /// How often a terminal's deadline may be postponed.
 const WAITS_MAX: u64 = 5;
-/// The losses within such an interval share a row.
+/// The terminals of one block that lose their edge within one interval of this length share a row.
 const INTERVAL_MS: u64 = 10_000;
-/// A new row removes up to this many outdated ones of its block.
+/// Recording lost terminals removes up to this many outdated rows of their block.
 const REMOVED_MAX: usize = 2;
 
 pub(super) fn record_end(txn: &mut Txn<'_>) -> Applied {
@@ -43,7 +44,7 @@ pub(super) fn record_end(txn: &mut Txn<'_>) -> Applied {
 
 pub(super) fn record_lost(txn: &mut Txn<'_>, terminals: TerminalSet) -> Result<Applied, StoreError> {
     let at_ms = txn.now_ms();
-    // Twice the longest wait, because deadlines may be processed late.
+    // Rows are kept for twice the longest wait, because deadlines may be processed late.
     let oldest = at_ms.saturating_sub(2 * OUTAGE_WAIT_MAX_MS) / INTERVAL_MS;
     let mut registered = terminals.into_bitmap();
     registered.remove_range(TerminalNo::UNREGISTERED_FIRST.0..);
@@ -61,7 +62,8 @@ pub(super) fn record_lost(txn: &mut Txn<'_>, terminals: TerminalSet) -> Result<A
     Ok(Applied::Done)
 }
 
-/// Moves the terminals that must wait from `by_state` to a new deadline. The caller writes `row`.
+/// Moves the candidates that need more time after an outage or a lost edge from `by_state` to a new deadline. The
+/// caller must store `row`.
 pub(super) fn postpone(
     txn: &mut Txn<'_>,
     push: &PushSets,

@@ -21,14 +21,15 @@ use crate::{
 
 /// The longest wait after quiet hours. Apply depends on this.
 const WAIT_MAX_MINUTES: u64 = 60;
-/// How long the quiet hours of a user's other devices postpone an item: together they may cover the whole day. Apply
-/// depends on this.
+/// The longest time for which the quiet hours of a user's other devices postpone a hand-over. It is limited because
+/// together they may cover the whole day. Apply depends on this.
 const OTHER_DEVICES_MAX_MS: u64 = 24 * 60 * MINUTE_MS;
 
 /// The minute of the day by time zone, as the leader saw it.
 pub(super) type LocalMinutes = BTreeMap<String, u16>;
 
-/// Returns those of `terminals` for which an ordinary push has superseded this urgent one, and is not held now.
+/// Returns those of `terminals` for which an ordinary push has superseded this urgent one. Omits the terminals that are
+/// in their quiet hours, which hold the ordinary push back.
 pub(super) fn superseded(
     txn: &Txn<'_>,
     push: &PushSets,
@@ -45,7 +46,8 @@ pub(super) fn superseded(
     Ok(superseded - held)
 }
 
-/// Moves the candidates that must wait from `by_state` to new deadlines. The caller writes `row`.
+/// Moves the candidates that must wait for the end of quiet hours from `by_state` to new deadlines. The caller must
+/// store `row`.
 pub(super) fn postpone(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -76,7 +78,7 @@ pub(super) fn postpone(
         let Some(hours) = quiet_hours.or(defaults.quiet_hours).filter(|hours| !hours.is_off()) else {
             continue;
         };
-        // No device has a push to catch up on, so the user need not wait longer.
+        // A user without a device has no push to catch up on, so `wait` is not added.
         let left =
             clock(&time_zone.unwrap_or(defaults.time_zone)).map_or(Some(1), |now| hours.minutes_left(now));
         if let Some(minutes) = left {

@@ -19,7 +19,7 @@ use crate::{
     terminal::{opt_out, wake_address},
 };
 
-/// The rules of one deadline.
+/// The push and the settings that decide which terminals one deadline hands over.
 pub(super) struct Selection<'a> {
     pub(super) push: &'a PushSets,
     pub(super) row: FallbackRow,
@@ -27,8 +27,9 @@ pub(super) struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// Returns whether the push is recalled, is about to be because its rollout has halted, expired before its first wave,
-    /// or belongs to a deleted app, or whether its fallback was discarded.
+    /// Returns whether the fallback can hand over nobody any more. That is so if the push is recalled, is about to be
+    /// because its release has halted, or belongs to a deleted app, or if the fallback was discarded. It is also so if
+    /// the push expired before its first wave, unless named users or missed time zones have a deadline.
     pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
         let is_stopped = match self.push.row.release {
             Some(release) if matches!(release.phase, ReleasePhase::Halted(_)) => true,
@@ -43,7 +44,8 @@ impl Selection<'_> {
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
-    /// For a push with no wave yet, returns whether it has a deadline besides that of the terminals over their quota.
+    /// Returns whether a push with no wave yet has missed its local time in some zone. It then has a deadline besides
+    /// that of the terminals over their quota.
     fn has_missed_zones(&self) -> bool {
         self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }
@@ -108,7 +110,8 @@ impl Selection<'_> {
         opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals.clone().into())
     }
 
-    /// Returns whether the device has another terminal now, which makes a fallback for this one needless.
+    /// Returns whether this terminal's device has since become another terminal, with no other user, that is in the
+    /// push's audience or has opted out. A fallback for this terminal is then needless.
     fn is_replaced(
         &self,
         tables: &impl Read,
@@ -120,7 +123,8 @@ impl Selection<'_> {
             let mut covered = enough::in_audience(tables, self.push, &next)?;
             match (&terminal.attributes.alias, &row.attributes.alias) {
                 (Some(user), Some(other)) if user != other => continue,
-                // The successor's item would not name the user.
+                // The new terminal has no alias, so its hand-over would not name the user. It counts only if the push
+                // has reached it.
                 (Some(_), None) => covered = self.reached(tables, &covered)?,
                 _ => {}
             }
@@ -139,7 +143,8 @@ impl Selection<'_> {
         enough::reached_on_any_device(tables, self.push, terminals, |set| self.reached(tables, set))
     }
 
-    /// A command that changes the user releases waiting pushes afterwards, so those are for the new user.
+    /// Returns whether no user has left the terminal since it was selected. A change in the selecting command itself
+    /// does not count: that command releases waiting pushes afterwards, so they are for the new user.
     pub(super) fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
         Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at <= self.selected_at))
     }

@@ -4,8 +4,8 @@
 //! opt-outs, logouts and deletions since the deadline take effect. A batch is purged with its push, and a push is
 //! kept until the webhook has accepted all its batches.
 //!
-//! With a budget, items are charged to it in the log before they may be read. So a new leader neither exceeds the budget nor
-//! charges a repeated item again.
+//! If the app has a budget of items per period, a log entry charges items to it before they may be read. So a new
+//! leader neither exceeds the budget nor charges a repeated item again.
 
 use cluster_proto::{
     AppId, Level, PushId, State, TerminalId, TerminalNo, TerminalSet,
@@ -81,13 +81,13 @@ impl Tables {
         self.ask(|view| read(view, &keys::next_hand_over(app))).unwrap_or(0)
     }
 
-    /// Returns when the next terminal was handed over, in log time.
+    /// Returns when the first batch at or after `from` was handed over, in log time.
     pub fn next_hand_over_ms(&self, from: StreamCursor) -> Option<u64> {
         let next = self.ask(|view| next_batch(view, gate::of(view, from.app())?.skip_discarded(from)));
         next.map(|(_, batch)| batch.at_ms)
     }
 
-    /// Returns the room in the app's budget if the item at `from` waits for
+    /// Returns how many more items the app's budget allows, if the item at `from` waits for
     /// [`cluster_proto::fallback::FallbackChange::Admit`]. Call this only where [`Self::hand_overs`] does not advance.
     pub fn room_for_hand_overs(&self, from: StreamCursor, now_ms: u64) -> Option<u64> {
         let gate = self.fallback_gate(from.app());
@@ -204,7 +204,7 @@ fn read_batch(
     Ok(examined)
 }
 
-/// Returns a push and its fallback, unless that has [ended](Selection::has_ended).
+/// Returns a push and its fallback, unless the fallback has [ended](Selection::has_ended).
 pub(super) fn open(tables: &impl Read, push: PushId) -> Result<Option<(PushSets, FallbackRow)>, StoreError> {
     let Some((push, row)) = PushSets::open_whole(tables, push)?.zip(read(tables, &keys::fallback(push))?)
     else {
@@ -221,7 +221,7 @@ pub(super) fn rest(batch: &HandOverRow, place: StreamCursor) -> RoaringBitmap {
     all
 }
 
-/// Marks terminals as handed over, and adds them to the stream. The caller writes `row`.
+/// Marks terminals as handed over, and adds them to the stream as one batch. The caller must store `row`.
 pub(super) fn append(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -241,7 +241,7 @@ pub(super) fn append(
         keys::hand_over(app, number),
         &HandOverRow { push, at_ms: txn.now_ms(), selected_at, by_state, previous },
     );
-    // The terminals of a reopened deadline have the mark already.
+    // The terminals of a deadline that was reopened after a restore are already marked, and must not count twice.
     if deadline.is_listed && txn.level() >= Level::V0_4 {
         let named = super::names::split_off(&mut all.bitmap().into_owned());
         row.handed_over += named.difference_len(&WakeSet::HandedOverNames.among(txn, push, &named)?);
@@ -258,7 +258,8 @@ pub(super) fn append(
     Ok(())
 }
 
-/// Returns whether a push has an open deadline or an unposted batch, and its fallback is not called off.
+/// Returns whether a push must not be purged yet, because its fallback has an open deadline or an unposted batch and is
+/// not called off. A batch or a held fallback keeps the push for at most `WAIT_MAX_MS`.
 pub(crate) fn needs(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreError> {
     let Some(row) = deadlines::row(txn, push)? else { return Ok(false) };
     let Some(push) = PushSets::open_whole(txn, push)? else { return Ok(false) };

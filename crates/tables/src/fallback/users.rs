@@ -1,7 +1,8 @@
 //! Hands over each unreached user once, if a push's fallback is per user.
 //!
-//! Every *candidate* of a deadline, a terminal or a [name](super::names), stands for its user. The first one that is left
-//! when all the user's devices have had their chance becomes the user's item. A terminal without an alias is not affected.
+//! Every *candidate* of a deadline, a terminal or a [name](super::names), stands for its user. Once the push has had
+//! time to reach all of a user's devices, the user's first remaining candidate is handed over. A terminal without an
+//! alias is handed over on its own.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,7 @@ use crate::{
     },
 };
 
-/// The state that the stream records for a name.
+/// The state that the stream records for a user who is handed over by name, without a device.
 const WITHOUT_DEVICE: State = State::Dropped(DropReason::Offline);
 /// A user with a device in one of these states needs no message.
 const SETTLES_USER: [State; 5] = [
@@ -54,7 +55,7 @@ struct User {
     number: u32,
     candidates: RoaringBitmap,
     devices: RoaringBitmap,
-    /// Those of `devices` that are in the audience for this user.
+    /// Those of `devices` that are in the push's audience, and had this user when it was released to them.
     addressed: RoaringBitmap,
 }
 
@@ -67,7 +68,8 @@ pub(super) struct Addressee {
 }
 
 impl Users {
-    /// Adds the candidates of `names` to `by_state`, and removes the candidates whose users need no message.
+    /// Adds the candidates of `names` to `by_state`, and removes the candidates whose users need no message. Returns
+    /// the remaining users.
     pub(super) fn select(
         tables: &Txn<'_>,
         selection: &Selection<'_>,
@@ -103,7 +105,8 @@ impl Users {
         Ok(users)
     }
 
-    /// Groups candidates, and leaves out the users whom the push has reached on a current or former device.
+    /// Groups candidates by user, and leaves out the users for whom the push has reached, or no longer needs to reach,
+    /// a current or former device.
     fn unreached(
         tables: &impl Read,
         selection: &Selection<'_>,
@@ -154,7 +157,7 @@ impl Users {
         ((users.map(|user| &user.candidates).union() | devices) & &*candidates.bitmap()).into()
     }
 
-    /// Returns the names that are candidates, each with its user's profile.
+    /// Returns the numbers of the candidates that are names and not terminals, each with its user's profile.
     pub(super) fn named_profiles(
         &self,
         txn: &Txn<'_>,
@@ -169,8 +172,9 @@ impl Users {
         Ok(found)
     }
 
-    /// Moves the candidates to later deadlines if the push has yet to reach a device or the zone of their user. That
-    /// device's own deadline usually comes first. The caller writes `row`.
+    /// Moves a user's candidates to a later deadline if the push's release has yet to reach one of the user's devices
+    /// or the user's time zone, or has done so too recently. That device's own deadline usually comes first. The caller
+    /// must store `row`.
     pub(super) fn await_last_chance(
         &self,
         txn: &mut Txn<'_>,
@@ -219,8 +223,9 @@ impl Users {
         Ok(())
     }
 
-    /// Leaves one candidate of each user in `by_state`, and records the users. A name is first given its variant, and
-    /// counted under the caps, as a terminal was at its release.
+    /// Leaves one candidate of each user in `by_state`, and records those users as handed over. A candidate that is a
+    /// name first gets its variant and counts towards the frequency caps, as a terminal does at its release, and is
+    /// removed if it is held out or capped.
     pub(super) fn admit(
         self,
         txn: &mut Txn<'_>,
@@ -237,7 +242,7 @@ impl Users {
         for (alias, mut user) in self.0 {
             let Some(first) = (&user.candidates & &left).min() else { continue };
             if !TerminalNo(first).is_registered() {
-                // Decided last, because the user may sign out while the candidates wait.
+                // This is checked only now, because the user may sign out while the candidates are postponed.
                 if !needs_name(txn, selection, &alias, &user)? {
                     surplus.insert(first);
                     continue;
@@ -256,8 +261,8 @@ impl Users {
     }
 }
 
-/// Applies the variants and caps to the terminals that were in no wave, such as offline ones of a now-or-never push. This
-/// concerns a fallback per terminal too.
+/// Applies the variants and frequency caps to the candidates that were in no wave, such as the offline terminals of a
+/// now-or-never push, and removes those that are held out or capped. This applies to a fallback per terminal too.
 fn decide_unreleased(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -288,7 +293,8 @@ fn needs_name(
     let signed_out = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LoggedOut))?;
     let left = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LeftAudience))?;
     for no in &user.addressed - signed_out - left {
-        // A late audience was selected after the name's deadline had been queued.
+        // A late audience (no `selected_at`) was selected after the name's deadline had been queued, so that deadline
+        // cannot tell whether the user has changed since.
         if selection.row.selected_at.is_none() || selection.has_same_user(tables, TerminalNo(no))? {
             return Ok(false);
         }

@@ -23,7 +23,8 @@ pub struct WaitingItems {
     pub from: StreamCursor,
     /// The first batch that was not counted.
     pub end_batch: u64,
-    /// Omits the terminals that were reached and the pushes that were recalled, but not opt-outs and logouts.
+    /// The number of items. Omits terminals that were reached since and pushes that were recalled, but still counts
+    /// terminals that have opted out or logged out.
     pub items: u64,
     /// Whether further batches follow.
     pub has_more: bool,
@@ -47,7 +48,7 @@ impl Tables {
         counted.unwrap_or(WaitingItems { from, end_batch: from.index(), items: 0, has_more: false })
     }
 
-    /// Returns why a terminal's item is not posted, if that is known. The webhook has reached `posted`.
+    /// Returns why a terminal's item is not posted, if that is known. `posted` is the webhook's position in the stream.
     pub fn place_of_hand_over(
         &self,
         posted: StreamCursor,

@@ -40,8 +40,9 @@ use crate::{
     wake,
 };
 
-/// Returns a result for each push. The first `repeated` ones were decided before. `follows_refused` gets the results so
-/// far, and returns whether the next push has a refused predecessor.
+/// Accepts the pushes of a bundle, and returns a result for each. The first `repeated` ones were decided before, and
+/// are skipped as duplicates. `follows_refused` gets the results so far, and returns whether the next push must be
+/// refused because its predecessor was.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
@@ -66,7 +67,7 @@ pub(super) fn accept(
     let mut results = Vec::with_capacity(pushes.len());
     results.resize(repeated, Applied::Duplicate);
     for (index, (push, message)) in pushes.iter().enumerate().skip(repeated) {
-        // Periodic tasks size their steps by this counter.
+        // Count each push as a command, because periodic tasks size their steps by this counter.
         txn.head.commands += u64::from(index > 0);
         let result = match follows_refused(txn, &results)? {
             true => Applied::Refused(Refusal::Stale),
@@ -78,8 +79,8 @@ pub(super) fn accept(
     Ok(results)
 }
 
-/// Returns for each push its idempotency key, unless that is stored. The list is empty if the bundle has only one push,
-/// or a push without a key.
+/// Looks up all idempotency keys at once. Returns for each push its key, or `None` if that is already stored. The list
+/// is empty if the bundle has only one push, or has a push without a key.
 fn new_keys(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Result<Vec<Option<Unstored>>, StoreError> {
     if pushes.len() < 2 || pushes.heads().any(|push| push.idempotency.is_none()) {
         return Ok(Vec::new());
@@ -96,7 +97,7 @@ struct Accepting<'a> {
     pushes: &'a Bundle<BundledPush>,
     /// For each push, the cached terminals of the id or alias that it names.
     cached: Vec<Option<TerminalSet>>,
-    /// See [`new_keys`].
+    /// For each push, its idempotency key if that was not stored yet. May be empty: see [`new_keys`].
     new_keys: Vec<Option<Unstored>>,
     origin: Option<&'a Origin>,
     /// The name of the token that sent the pushes.
@@ -107,7 +108,7 @@ struct Accepting<'a> {
     published: &'a [Option<PublishOptions>],
     /// The app of the previous push.
     app: Option<App>,
-    /// The heads of the next hint, each with the index of its push.
+    /// The entries for the next `Effect::Direct` hint, each with the index of its push in the bundle.
     direct: Vec<(usize, DirectPush)>,
 }
 
@@ -122,8 +123,8 @@ struct App {
 }
 
 impl App {
-    /// Counts the bytes of a push that is `kept`, and stores a `retained` message with its time to live. A refusal changes
-    /// nothing.
+    /// Checks the storage quota and counts the bytes of a push; `kept` is its size if it will be stored. Also stores
+    /// the `retained` message, if any, with its time to live. A refusal changes nothing.
     #[inline]
     fn reserve(
         &mut self,
@@ -156,7 +157,7 @@ struct Plain<'a> {
 }
 
 impl<'a> Plain<'a> {
-    /// Returns `None` if there is any other option.
+    /// Collects the options of a push. Returns `None` if any of them requires decoding the message.
     #[inline]
     fn of(category: Option<&'a str>, options: &'a [AcceptOption]) -> Option<Self> {
         options.iter().try_fold(Self { category, ..Self::default() }, |plain, option| match option {
@@ -250,7 +251,8 @@ impl Accepting<'_> {
             let call = Call { idempotency, by_back_end, filter, category, ..Call::default() };
             let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
             let id = new.head.id();
-            // A terminal that has a state for a topic push gets no best-effort copy, which the leader must check.
+            // A topic push that is not pending for its whole audience needs the full hint: the leader must check that a
+            // terminal with a state for the push gets no best-effort copy.
             if is_acknowledged
                 && (1..=direct_targets_max(kind)).contains(&new.pending.len())
                 && (new.is_whole_audience || kind == PushKind::Identity)
@@ -278,7 +280,7 @@ impl Accepting<'_> {
         Ok(Applied::Accepted { push: id, audience: len, repeated: false })
     }
 
-    /// Adds a push to the next hint, with a head for each pending terminal.
+    /// Adds a push to the next `Effect::Direct` hint, with an entry for each pending terminal.
     #[inline(always)]
     fn add_direct(
         &mut self,
@@ -338,7 +340,7 @@ impl Accepting<'_> {
         Ok(self.app.as_mut())
     }
 
-    /// Does what the pushes so far have deferred.
+    /// Emits the collected hint, and adds the collected bytes to the app's count.
     fn flush(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         self.hint_direct(txn);
         self.count_bytes(txn)

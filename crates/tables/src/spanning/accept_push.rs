@@ -117,7 +117,8 @@ pub(crate) fn accept_with(
     let is_per_user =
         fallback.is_some() && rules::of(txn, app)?.is_some_and(|rules| rules.is_fallback_per_user);
     let named = is_per_user.then(|| names::in_audience(&push.audience));
-    // Caps are applied to waves. One may be set before a later stage, which only stored members can release in steps.
+    // Frequency caps are applied to waves, and only a localized push stores the members needed to do that in steps. A
+    // staged push with a category is localized too, because a cap may be set before one of its later stages.
     let has_stages = push
         .options
         .release
@@ -161,7 +162,7 @@ pub(crate) fn accept_with(
     if let Some(named) = named {
         names::attach(txn, push, named)?;
     }
-    // Last, because waves depend on the other options.
+    // Release last, because waves depend on the other options.
     if localized.is_some() {
         release::release_if_immediate(txn, push, is_now_or_never, audience::late)?;
     }

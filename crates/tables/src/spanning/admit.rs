@@ -20,7 +20,8 @@ use crate::{
     terminal::{numbers, overlay, owners, registry, revocations, sign_ins},
 };
 
-/// Returns `Applied::SignedIn` if the login has signed another user out.
+/// Records a login, unless the terminal belongs to another owner. Returns `Applied::SignedIn` if the login has signed
+/// another user out.
 pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login) -> Result<Applied, StoreError> {
     let app = login.app;
     let id = &login.terminal.id;
@@ -42,7 +43,8 @@ pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login) -> Result<Applied, StoreEr
     Ok(if matches!(applied, Applied::SignedIn { .. }) { applied } else { Applied::Done })
 }
 
-/// A change of alias is a logout: what was pushed to the old alias must not reach the next user.
+/// Gives a registered terminal the tags and alias of a login. A change of alias is a logout: what was pushed to the old
+/// alias must not reach the next user.
 fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, StoreError> {
     let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(Applied::Done) };
     let own = overlay::own(txn, no, &row.attributes)?;
@@ -51,7 +53,8 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));
     }
-    // Even if the app keeps everything on a change of alias: a former user's login must not get the next one's session.
+    // A sign-in ends with its alias even if the app signs nobody out on a change of alias. Otherwise a former user's
+    // login could get the next user's session.
     let ends_sign_in = alias != row.attributes.alias
         && row.attributes.alias.is_some()
         && txn.read::<SignInRow>(&keys::sign_in(no))?.is_some();

@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Of the bridge with this terminal id.
+    /// Returns the record of the bridge with this terminal id, which includes its counts of lost messages.
     pub fn bridge_record(&self, terminal: &TerminalId) -> BridgeRecord {
         self.ask(|view| read::<BridgeRecord>(view, &keys::bridge_record(terminal))).unwrap_or_default()
     }
@@ -63,7 +63,8 @@ pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 fn loss(txn: &Txn<'_>, push: PushId, no: TerminalNo, state: State) -> Result<Option<Loss>, StoreError> {
     Ok(match state {
         State::Expired => Some(Loss::Expired),
-        // A bridge is handed messages before it dials the other broker. Those count as sent when they expire or are dropped.
+        // A bridge is handed messages before it dials the other broker, so they settle as sent when they expire or are
+        // dropped.
         State::Sent => match PushSets::open_whole(txn, push)? {
             Some(push) if push.row.withdrawn == Some(Withdrawn::Expired) => Some(Loss::Expired),
             Some(push) if push.row.withdrawn.is_none() && push.row.replaced_by.is_none() => {

@@ -48,7 +48,7 @@ pub(crate) fn accept(
         refused.set(index.into(), Err(reason));
     }
 
-    // The index in the edge's bundle of each push, if any has a predecessor.
+    // For each push, its index in the edge's whole bundle. Empty unless some push has a predecessor.
     let places: Vec<u8> = if part.predecessors.is_empty() { Vec::new() } else { indexes.clone().collect() };
     let mut earlier = refusals::Earlier::default();
     let follows_refused = |txn: &Txn<'_>, results: &[Applied]| -> Result<bool, StoreError> {
@@ -84,7 +84,8 @@ pub(crate) fn accept(
     } else if end > before.decided {
         txn.put(keys::bundle_progress(origin.edge), &BundleProgress { decided: end, refused });
     }
-    // Even if this leader has refused all the messages that were decided before, it must learn that they were.
+    // An extra result tells the leader that some messages were decided before, even if it has refused all of those
+    // itself and so has no result for them.
     if part.from < before.decided {
         results.push(Applied::Duplicate);
     }

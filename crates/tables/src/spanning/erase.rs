@@ -1,4 +1,4 @@
-//! Erases a user: removes what is stored under the name, and leaves the rest to the [sweep](super::sweep).
+//! Erases a user: removes what is stored under the user's alias, and leaves the rest to the [sweep](super::sweep).
 
 use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, erasure::ErasedRow, rows::TerminalRow};
 use roaring::MultiOps as _;
@@ -62,7 +62,8 @@ pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied
     Ok(Applied::Changed { changed, full: 0, next })
 }
 
-/// Covers the events and personal pushes of the terminals that the user has left, and that have had no user since.
+/// Extends a user's erasure to the terminals that the user has left and that have had no user since, so that the sweep
+/// also removes their events and the pushes to their ids.
 fn cover_abandoned(txn: &mut Txn<'_>, app: AppId, alias: &str, covered: ErasedRow) -> Result<(), StoreError> {
     let user = aliases::number(txn, app, alias)?;
     for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {

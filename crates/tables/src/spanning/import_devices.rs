@@ -39,7 +39,7 @@ struct Change {
     /// The terminal that had this address before the command.
     holder: Option<TerminalNo>,
     outcome: Outcome,
-    /// `None` if the stored row stays.
+    /// The record of this import for the device's id, or `None` if the stored one needs no change.
     row: Option<ImportedRow>,
 }
 
@@ -170,7 +170,7 @@ fn compare(
     let stored = no.map(|no| address_of(txn, no)).transpose()?.flatten();
     let is_updated =
         no.is_some() && last.as_ref().is_some_and(|row| row.has_library) || uses_library(txn, no, is_native)?;
-    // The updated app may have registered the address under another id.
+    // After an update that adds a Carillon library, the device may have registered the address under another id.
     let holder =
         target.as_ref().map(|target| txn.read(&keys::wake_target(app, target))).transpose()?.flatten();
     let has_library = is_updated || (holder != no && uses_library(txn, holder, is_native)?);
@@ -186,7 +186,7 @@ fn compare(
         && stored.as_ref().is_some_and(|AddressRow { address, authority, .. }| {
             address.is_native() && hash_address(address) == old.address && validity.covers(authority)
         });
-    // A file without a part must not make the next file's part look new.
+    // If the file omits a part, keep that part's old hash. Otherwise it would look new in the next file that has it.
     let has_attributes = terminal.tags.is_some() || !profile.is_empty() || record.is_some();
     let row = ImportedRow {
         user: terminal.alias.as_ref().map_or(old.user, hash),
@@ -201,7 +201,7 @@ fn compare(
         (Some(stored), _) if holder == no => {
             Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
         }
-        // Another terminal has taken the address, and has no use for it any more.
+        // Another terminal has taken the address. It may be imported again if it has become void there.
         (None, Some(holder)) => address_of(txn, holder)?.is_some_and(|it| !validity.covers(&it.authority)),
         _ => false,
     };
@@ -234,7 +234,8 @@ fn compare(
     Ok(Change { no, device, target, holder, outcome, row: (!is_same).then_some(row) })
 }
 
-/// Returns whether a terminal has an inbox, or an address that must not be replaced by a native one.
+/// Returns whether a terminal uses a Carillon library: it has an inbox or, if the imported address `is_native`, an
+/// address that is not native and must not be replaced.
 fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Result<bool, StoreError> {
     let Some(no) = no else { return Ok(false) };
     Ok(txn.get(&keys::inbox(no))?.is_some()

@@ -21,10 +21,11 @@ use crate::{
 
 /// The most campaigns of an app whose totals are kept. A further one displaces the oldest.
 const CAMPAIGNS_MAX: u64 = 100_000;
-/// A new campaign removes up to this many others.
+/// A new campaign removes the totals of up to this many others, if they have expired or the app has too many.
 const REMOVED_MAX: usize = 2;
 
-/// Must be called before any set of a push is removed.
+/// Adds the counts of a push that is being purged to its campaign's totals. Must be called before any set of the push
+/// is removed.
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId, labels: &[PushLabel]) -> Result<(), StoreError> {
     let Some(label) = labels.iter().find(|label| label.key == CAMPAIGN_KEY) else { return Ok(()) };
     if txn.level() < Level::V0_4 || !app::exists(txn, app)? || retention_ms(txn, app)? == 0 {
@@ -64,7 +65,8 @@ pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId, labels: &[PushLabel
     Ok(())
 }
 
-/// Counts a new campaign, and removes its expired namesake and the oldest others that must go.
+/// Counts a new campaign, and removes any expired totals with the same label. Also removes the totals of the oldest
+/// campaigns, if they have expired or the app has more than `CAMPAIGNS_MAX`.
 fn make_room(txn: &mut Txn<'_>, app: AppId, new: &PushLabel) -> Result<(), StoreError> {
     let mut count = txn.read::<u64>(&keys::totals_of(app))?.unwrap_or(0) + 1;
     let mut labels = vec![new.clone()];

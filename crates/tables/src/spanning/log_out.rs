@@ -14,8 +14,8 @@ use crate::{
     storage::{error::StoreError, txn::Txn},
 };
 
-/// Settles these pushes for the terminal, and ends their QoS 2 exchanges so that none is sent again. Each push comes with
-/// whether it may be in flight.
+/// Settles these pushes for the terminal, and ends their QoS 2 exchanges so that none is sent again. Each push comes
+/// with whether it may be in flight.
 pub(crate) fn apply(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -26,7 +26,7 @@ pub(crate) fn apply(
     Ok(taken)
 }
 
-/// Cuts off the pushes that name the terminal by an alias, while its session goes on.
+/// Stops the delivery of the pending pushes that name the terminal by an alias. The terminal's session continues.
 pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     let terminal = RoaringBitmap::from([no.0]);
     let mut begun = Vec::new();
@@ -38,7 +38,7 @@ pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<
         }
     }
     sign_out::cut_off_pushes(txn, app, &[no], false)?;
-    // The cut-off's steps settle pushes, but end no QoS 2 exchanges.
+    // The deferred work of `cut_off_pushes` ends no QoS 2 exchanges, so settle the pushes that have one here.
     let mut taken = Vec::new();
     for id in begun {
         let Some(mut push) = PushSets::open(txn, id)? else { continue };

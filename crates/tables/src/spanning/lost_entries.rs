@@ -1,6 +1,6 @@
-//! Keeps what lost log entries had assigned from being assigned again.
+//! Prevents the ids that lost log entries had assigned from being assigned again.
 //!
-//! Back-ends, edges and tokens may still hold such ids, and would take a new push, app or terminal for the lost one.
+//! Back-ends, edges and tokens may still hold such ids, and would mistake a new push, app or terminal for the lost one.
 
 use cluster_proto::{Level, TerminalNo, restoration::Gap, rows::Head};
 use fabric_core::era::Era;
@@ -15,10 +15,12 @@ use crate::{
 const SKIPPED_MIN: u64 = 1 << 32;
 /// A clock that reads less than this, a day in 2020, has not been set.
 const PLAUSIBLE_FROM_MS: u64 = 1_600_000_000_000;
-/// [`Era::next`] advances by one second if the clock is behind, so a lead of that size proves nothing.
+/// [`Era::next`] advances by one second if the clock is behind, so a counter and the clock may differ by this much
+/// without either being ahead.
 const ERA_STEP_US: u64 = 1_000_000;
 const APPS_SKIPPED_MIN: u32 = 1 << 16;
-/// Terminal numbers are too scarce to be derived from the clock, so one in this many of the remaining ones is skipped.
+/// Terminal numbers are too scarce to be derived from the clock, so the unused ones are divided by this number, and
+/// that many are skipped.
 const TERMINALS_SKIPPED_OF: u32 = 32;
 
 /// The period whose entries may be lost, in milliseconds since 1970.
@@ -30,7 +32,7 @@ pub struct LostPeriod {
     pub wall_ms: u64,
 }
 
-/// Called before each entry. The first one after `cluster accept-loss` advances the counters, holds fallbacks,
+/// Called before each entry. In the first one after `cluster accept-loss`, advances the counters, holds fallbacks,
 /// restarts their deadlines, and records the gap for the readers of events and receipts.
 pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<(), StoreError> {
     let era = Era::of(position.term);
@@ -62,7 +64,8 @@ pub(super) fn skip_numbers(head: &mut Head, lost: LostPeriod) {
     head.last_registered += (TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered) / TERMINALS_SKIPPED_OF;
 }
 
-/// Returns the microseconds since 1970, plus a multiple of [`SKIPPED_MIN`] if the clock cannot be trusted.
+/// Returns a new value for `counter` that no lost entry can have reached: the microseconds since 1970, plus a multiple
+/// of [`SKIPPED_MIN`] if the clock cannot be trusted.
 ///
 /// No cluster counts once per microsecond, so neither the old cluster nor an earlier successor has reached that value,
 /// provided that none began ahead of the clock. The value stays below 2⁵³, so that every JSON parser reads it exactly.
@@ -78,8 +81,8 @@ pub(super) fn beyond(counter: u64, LostPeriod { from_ms, wall_ms }: LostPeriod) 
 
 /// Like [`beyond`], for the 32-bit numbers by which tokens and credentials name their app.
 ///
-/// These count seconds, which a burst of new apps can outrun, so the minimum is always skipped. Adding whole multiples
-/// of the minimum to the clock keeps two successors of the same data apart.
+/// App numbers jump to the seconds since 1970, which a burst of new apps can outrun, so at least `APPS_SKIPPED_MIN` are
+/// always skipped. Adding only whole multiples of that to the clock keeps two successors of the same data apart.
 fn beyond_app(last_app: u32, wall_ms: u64) -> u32 {
     let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
     let shortfall = last_app.saturating_add(APPS_SKIPPED_MIN).saturating_sub(wall_s);

@@ -39,7 +39,8 @@ pub(crate) fn register(
     Ok(applied)
 }
 
-/// Adds the tags that are kept to each registration that merges.
+/// Adds to each registration with `merges_tags` the terminal's existing tags whose keys it does not set. Refuses if a
+/// terminal would have too many.
 fn merge_tags(
     txn: &Txn<'_>,
     app: AppId,
@@ -80,7 +81,8 @@ fn inherited(
     sign_ins::inherited(txn, no, &earlier.or(stored).unwrap_or_default(), terminal.alias.as_deref())
 }
 
-/// A terminal that would get too many tags keeps its profile too.
+/// Changes the attributes and profiles of terminals. A terminal that would get too many tags is left unchanged,
+/// including its profile.
 pub(crate) fn update(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -111,7 +113,8 @@ pub(crate) fn update(
     Ok(Applied::Changed { changed, full, next: None })
 }
 
-/// Terminals report no quiet hours, so no limit applies.
+/// Stores the profile changes that terminals have reported. These have no quiet hours, so the limit on distinct quiet
+/// hours is not checked.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     app: AppId,

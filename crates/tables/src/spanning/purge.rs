@@ -28,17 +28,19 @@ use crate::{
     terminal::{categories, numbers},
 };
 
-/// The messages of a bundle stay together if another of its pushes is due within this time. Apply depends on this.
+/// A partly purged bundle keeps its messages in one row if another of its pushes is due for purging within this time.
+/// Apply depends on this.
 const DUE_SOON_MS: u64 = 10_000;
 /// The purge of a push whose fallback is unfinished is tried again after this time. Apply depends on this.
 const POSTPONED_MS: u64 = 3_600_000;
-/// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
+/// The queue of settled pushes is read in pages of only this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
 /// The number of per-push rows in a bundle, such as idempotency keys and labels, that count as one item of a step.
 /// Apply depends on this.
 const ROWS_PER_ITEM: usize = 16;
 
-/// Purges about `limit` of a sender's pushes, oldest first. The due pushes of a bundle go together.
+/// Purges about `limit` of the pushes from `sender` that settled before `settled_before_ms`, oldest first. Those in one
+/// bundle are purged together.
 pub(crate) fn pushes(
     txn: &mut Txn<'_>,
     sender: Sender,
@@ -97,15 +99,16 @@ fn remove_due(
 #[derive(Debug, Default)]
 pub(super) struct Step {
     pushes: usize,
-    /// See [`PURGED_PER_STEP_MAX`].
+    /// The work that counts towards [`PURGED_PER_STEP_MAX`]: one item per push, or for a bundle a number based on its
+    /// rows.
     items: usize,
     /// The rows that the step has changed, apart from the few that every push has.
     rows: u64,
 }
 
 impl Step {
-    /// Removes a settled push or, if it is in a bundle, all pushes there that settled before `settled_before_ms`. Returns
-    /// `false` if that must wait for the next step.
+    /// Removes a settled push or, if it is in a bundle, all pushes there that settled before `settled_before_ms`.
+    /// Returns `false` if that must wait for the next step.
     pub(super) fn remove(
         &mut self,
         txn: &mut Txn<'_>,
@@ -133,7 +136,8 @@ impl Step {
         Ok(true)
     }
 
-    /// Removes one settled push. If it is in a bundle, that must be filed and have its messages apart.
+    /// Removes one settled push. If it is in a bundle, the bundle must already have its owed rows (`Txn::file_upto`)
+    /// and a row for each message (`Txn::set_messages_apart`).
     pub(super) fn remove_only(&mut self, txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
         match txn.find_push(id)? {
             Some(StoredPush::Row(row)) => remove_alone(txn, &PushSets::of_row(id, row)).map(drop),
@@ -142,8 +146,11 @@ impl Step {
         }
     }
 
-    /// The messages of the pushes that stay get rows of their own, unless one of them is about to follow. So one offline
-    /// terminal keeps no other messages, and a bundle whose pushes settle one by one is not copied for each.
+    /// Removes from a bundle the pushes that settled before `settled_before_ms`, or just the push `only`.
+    ///
+    /// The remaining messages get rows of their own, so that one offline terminal does not keep the whole bundle's
+    /// messages stored. That is put off if another push is due soon, so that a bundle whose pushes settle one by one is
+    /// not copied for each.
     fn remove_from(
         &mut self,
         txn: &mut Txn<'_>,
@@ -244,8 +251,8 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     Ok(rows)
 }
 
-/// Removes the rows by which a push is found, and keeps its totals, for which its sets must still exist. Returns how many
-/// labels it had.
+/// Removes a push's idempotency key and labels, and adds it to its campaign's totals, for which its sets must still
+/// exist. Returns how many labels it had.
 fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<usize, StoreError> {
     if let Some(key) = key {
         txn.delete(keys::idempotency(app, key));

@@ -35,7 +35,7 @@ use crate::{
 /// What the operator asked of a restore or recovery, and what the command found.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// The new cluster never calls out and never fences.
+    /// The new cluster is a rehearsal: its outbound traffic stays paused, and it never fences the old cluster.
     pub is_rehearsal: bool,
     /// The new cluster fences the old one even if that has a majority.
     pub replaces: bool,
@@ -43,13 +43,13 @@ pub struct Plan {
     pub holds: bool,
     /// The new cluster does not pause outbound traffic, whatever the command has found.
     pub never_pauses: bool,
-    /// Releases that have come due go out, and fallbacks are not held.
+    /// Pushes whose release has come due are sent instead of held, and fallbacks are not held either.
     pub sends_overdue: bool,
-    /// The operator holds the level, so the data must not rise to level 9.
+    /// The operator keeps the cluster at its level, so the recovery must not raise it to level 9.
     pub holds_level: bool,
-    /// Reasons to pause outbound traffic.
+    /// The reasons to pause outbound traffic that the command has found.
     pub found: Vec<Pause>,
-    /// An unused key. It signs from now on if the new cluster is a rehearsal, or the old one was.
+    /// A fresh signing key. It is installed only if the new cluster is a rehearsal, or the old one was.
     pub new_key: Option<SigningKey>,
 }
 
@@ -140,7 +140,8 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     // Drains and lost edges concern the nodes of the old cluster.
     txn.delete(keys::lost_edges());
     txn.delete(keys::orders());
-    // The old voters are replaced, and a rehearsal must not get production's edges.
+    // Record the old edges as missing, except on the old voters, which are replaced, and in a rehearsal, which must not
+    // get production's edges.
     let is_expected =
         |edge: &NodeId| !new.plan.is_rehearsal && new.old.voters.iter().all(|(id, _)| id != edge);
     for edge in linked.into_iter().filter(is_expected) {
@@ -152,8 +153,8 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     Ok(held)
 }
 
-/// Keeps what a rehearsal signs from being valid in production: both in the cluster whose backup the rehearsal has, and
-/// in one that is restored from the rehearsal's backup.
+/// Changes the signing keys so that nothing that a rehearsal signs is valid in production: neither in the cluster whose
+/// backup the rehearsal uses, nor in one that is restored from the rehearsal's backup.
 fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<(), StoreError> {
     let Some(key) = &plan.new_key else { return Ok(()) };
     if plan.is_rehearsal {
@@ -169,8 +170,8 @@ fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<
     Ok(())
 }
 
-/// Older releases would post what is held, so data with an unfinished fallback rises to level 9 at once, unless the
-/// operator holds the level.
+/// Holds the unfinished fallbacks, if there are any. Older program versions would post them anyway, so this raises the
+/// cluster to level 9 at once. Holds nothing if the operator keeps a lower level or wants overdue pushes sent.
 fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
     let stays_below = new.plan.holds_level && txn.level() < Level::V0_4;
     if new.plan.sends_overdue || stays_below || !held::is_needed(txn)? {
@@ -183,7 +184,8 @@ fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
 }
 
 /// Records that every push so far may have been written to the connected terminals, because their edges will never
-/// report. Must precede the end of their sessions, which settles pushes, and follow the deferred work of earlier ones.
+/// report. Must run before their sessions end, which settles pushes, and after the deferred work of sessions that ended
+/// earlier.
 fn record_lost_connections(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if txn.level() < Level::V0_4 {
         return Ok(());

@@ -10,8 +10,8 @@ use crate::{
     storage::{error::StoreError, txn::Txn},
 };
 
-/// Uses up a push id, as a push without audience does. Only a retained message is stored; one that a quota refuses
-/// is still relayed in its turn.
+/// Has the leader relay a message, which uses up a push id as a push without audience does. Only a retained message is
+/// stored. If a quota refuses that, the message is still relayed in order.
 pub(crate) fn relay(
     txn: &mut Txn<'_>,
     publisher: TerminalId,

@@ -80,14 +80,15 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
     }
     registry::remove(txn, app, &registered)?;
     ending::end_in_silence(txn, &temporary)?;
-    // Remove each client's id, while its number waits to be freed. A client with a remnant is retried in the next step.
+    // Remove each unregistered client's id; its number waits to be freed. A client whose session is only partly removed
+    // is retried in the next step.
     for (id, no) in ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered()) {
         match txn.get(&keys::session(no))? {
             Some(_) => is_last = false,
             None => txn.delete(id),
         }
     }
-    // The remnant of a client that was registered meanwhile has no id.
+    // A partly removed session has no id if its client was registered meanwhile, so check the deferred work too.
     is_last &= txn.get(&keys::work_queue(QueueId::Endings(app)))?.is_none();
     Ok(if is_last { Removal::Pushes(PushId(0)) } else { Removal::Terminals })
 }

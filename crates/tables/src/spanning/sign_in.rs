@@ -1,7 +1,7 @@
 //! Changes who is signed in on a terminal.
 //!
-//! A change is one command. So a push for the previous user either precedes it in the log and is taken back, or follows it
-//! and does not select the terminal.
+//! A change is one command. So a push for the previous user either precedes it in the log and is settled by it, or
+//! follows it and does not select the terminal.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ use crate::{
     terminal::{numbers, overlay, owners, profile, registry, revocations::credential_date, sign_ins},
 };
 
-/// A caller whose clock is ahead makes the calls of others outdated for at most this long. Apply depends on this.
+/// A request's time is capped at this far ahead of the entry's, so a caller whose clock is ahead makes the calls of
+/// others outdated for at most this long. Apply depends on this.
 const CLOCK_AHEAD_MAX_MS: u64 = 10_000;
 
 pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied, StoreError> {
@@ -39,7 +40,8 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
     }
 }
 
-/// Does what follows from the aliases that a command has changed, whichever command that was.
+/// Called after each command. Signs out the users whose aliases the command has removed, and releases the pushes that
+/// waited for a user who now has a device.
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     // A command changes the terminals of one app.
@@ -85,7 +87,7 @@ fn sign_in(txn: &mut Txn<'_>, asked: &SignIn) -> Result<Applied, StoreError> {
 
 type Tags = Vec<(String, String)>;
 
-/// Returns the tags that the terminal has after the sign-in.
+/// Checks that a sign-in is allowed, and returns the tags that the terminal will have after it.
 fn check(
     txn: &Txn<'_>,
     asked: &SignIn,
@@ -113,7 +115,8 @@ fn sign_out(txn: &mut Txn<'_>, asked: &SignOut) -> Result<Applied, StoreError> {
     }
     let row = sign_ins::row(txn, no)?;
     if asked.user.is_some() && row.is_signed_out {
-        // The call may have overtaken the sign-in that it ends.
+        // Record the time anyway: this call may have overtaken the sign-in that it ends, which is then refused as
+        // outdated.
         record(txn, no, row, asked.requested_at_ms);
         return Ok(Applied::Done);
     }
@@ -130,7 +133,7 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
         return Ok(Applied::Refused(Refusal::NotSignedIn));
     };
     let row = sign_ins::row(txn, no)?;
-    // A stolen device that was revoked must not renew its way back in.
+    // A stolen device that was revoked must not regain access by renewing its credential.
     let revoked_until = txn.read::<u64>(&keys::revoked(app, id))?;
     if row.device_revoked_until.is_none() && revoked_until.is_some() && row.issued_at <= revoked_until {
         return Ok(Applied::Refused(Refusal::NotSignedIn));
@@ -140,8 +143,9 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
     Ok(Applied::SignedIn { no, issued_at, previous: None, taken: 0 })
 }
 
-/// Clears a terminal whose alias has just changed, and returns how many pushes it lost. One that never had a user keeps
-/// its quiet hours and its pushes by tag or id: its guest is the person who signs in.
+/// Ends the deliveries and the access of a terminal whose alias has just changed, and returns how many pushes it lost.
+/// A terminal that never had a user keeps its quiet hours and its pushes by tag or id, because whoever used it
+/// anonymously is the user who now signs in.
 fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, StoreError> {
     // A second sign-out by `finish_command` would revoke the new credential.
     txn.users_left.clear();

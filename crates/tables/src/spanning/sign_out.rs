@@ -14,8 +14,8 @@ use crate::{
     terminal::{connected, departures, revocations::credential_date, sign_ins, wake_address},
 };
 
-/// Takes the pending pushes of an app's terminals, all or those to an alias, and ends their sessions without the wills.
-/// Returns how many pushes were taken at once.
+/// Stops the delivery of these terminals' pending pushes, and ends their sessions without publishing the wills. Unless
+/// `everything` is set, only pushes to an alias are stopped. Returns how many pushes were settled at once.
 pub(super) fn end_deliveries(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -36,7 +36,8 @@ pub(super) fn end_deliveries(
     Ok(taken)
 }
 
-/// Cuts off the pushes of users who have left, from level 9 on.
+/// From level 9 on, stops the delivery of the pending pushes of terminals whose users have left: all if `everything` is
+/// set, or else those to an alias. Returns how many were settled at once; the rest is deferred.
 pub(super) fn cut_off_pushes(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -49,7 +50,8 @@ pub(super) fn cut_off_pushes(
     cut_off::record(txn, app, terminals, open, Cause::SignedOut { everything })
 }
 
-/// Revokes the credentials and the inbox secret, removes a wake address that is not native, and has the connection closed.
+/// Revokes a terminal's credentials and inbox secret, removes its wake address unless that is native, and has its
+/// connection closed.
 pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(TerminalRow { app, id, attributes, .. }) = txn.read(&keys::terminal(no))? else { return Ok(()) };
     let row = sign_ins::row(txn, no)?;
@@ -65,7 +67,8 @@ pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreE
     Ok(())
 }
 
-/// The hint goes before those of the changed attributes, which would give the old connection the next user's topics.
+/// Adds the hint that closes a terminal's connection. It goes before the trailing `AttributesChanged` hints, which
+/// would give the old connection the next user's topics.
 fn close_connection(effects: &mut Vec<Effect>, terminal: (AppId, TerminalId)) {
     let at =
         effects.iter().rposition(|it| !matches!(it, Effect::AttributesChanged(_))).map_or(0, |at| at + 1);

@@ -23,9 +23,9 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// A turn gets this part of a step's rows.
+/// A queue's turn gets the rows of one step divided by this number.
 const TURNS_PER_STEP: u32 = 2;
-/// Consecutive cut-offs are settled together until they have this many terminals.
+/// Consecutive `Work::Settle` items are processed together until they have this many terminals.
 const TERMINALS_TOGETHER: u64 = 256;
 /// The cost of reading an item, and of looking up what one of its terminals is owed.
 const ROWS_PER_ITEM: usize = 2;
@@ -36,7 +36,7 @@ pub(crate) fn step(txn: &mut Txn<'_>) -> Result<Applied, StoreError> {
     run(txn).map(|freed| Applied::Continued { freed })
 }
 
-/// Works until the budget is spent. Returns the terminals that are no longer cut off.
+/// Does deferred work until the budget is spent. Returns the terminals whose `Work::Settle` items are now all done.
 pub(super) fn run(txn: &mut Txn<'_>) -> Result<TerminalSet, StoreError> {
     let mut freed = TerminalSet::new();
     while !txn.budget.is_spent()
@@ -53,7 +53,7 @@ pub(super) fn run(txn: &mut Txn<'_>) -> Result<TerminalSet, StoreError> {
     Ok(freed)
 }
 
-/// Returns the first item of a queue or several cut-offs, and the number of their terminals.
+/// Returns the first item of a queue, or a run of `Work::Settle` items, and the number of terminals in that run.
 fn next_items(txn: &Txn<'_>, queue: &QueueRow) -> Result<(Vec<WorkRow>, u64), StoreError> {
     let (mut items, mut terminals) = (Vec::new(), 0);
     // A cursor is valid only for the items that were begun together.

@@ -1,7 +1,7 @@
 //! Removes [erased](crate::erased) users from an app's pushes, events and audit records, in bounded steps.
 //!
 //! A push that was only for erased users is recalled and purged, which adds it to its campaign's totals. Other pushes
-//! lose the name. The sweep of a deleted app goes on, because its audit records stay.
+//! only lose the erased aliases. The sweep of a deleted app goes on, because its audit records stay.
 
 use cluster_proto::{
     AppId, PushId, TerminalSet,
@@ -30,7 +30,7 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// A sweep begins this long after an erasure, so that it covers a whole list of them.
+/// A sweep begins at least this long after an erasure, so that one sweep covers a series of erasures.
 const DELAY_MS: u64 = 2_000;
 /// The cost of examining a push, besides that of its bytes and names.
 const ROWS_PER_PUSH: usize = 6;
@@ -64,7 +64,8 @@ impl Tables {
     }
 }
 
-/// Returns the newest data of an app.
+/// Returns the current last push id, the app's last event id and the count of commands, which bound the data that an
+/// erasure or a sweep covers.
 pub(super) fn newest(txn: &Txn<'_>, app: AppId) -> Result<ErasedRow, StoreError> {
     Ok(ErasedRow {
         push: txn.push_id(txn.head.last_push),
@@ -183,7 +184,8 @@ fn pushes(
     Ok(page.last().filter(|_| page.len() == PAGE_LEN).map(|(id, ..)| PushId(id.0 + 1)))
 }
 
-/// Returns `false` if the push must be examined again, because its bundle is not filed yet.
+/// Purges a push that was only for erased users, or else removes their aliases from it. Returns `false` if the push
+/// must be examined again, because its bundle has no owed rows yet.
 fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, StoreError> {
     let Some(push) = PushSets::open_whole(txn, id)? else { return Ok(true) };
     let mut provenance = push.provenance(txn)?;
@@ -213,7 +215,7 @@ fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, Sto
             _ => txn.put(keys::provenance(id), &*provenance),
         }
     }
-    // The provenance may have only the beginning of these.
+    // The late audience and the names for a fallback are checked separately, because the provenance may be truncated.
     if push.row.release.is_some()
         && let Some(mut filter) = txn.read::<AudienceFilterRow>(&keys::audience_filter(id))?
         && let Some(late) = &mut filter.late
@@ -230,7 +232,8 @@ fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, Sto
     Ok(true)
 }
 
-/// Gives each message of a push's bundle a row of its own. Returns `false` if older bundles must be filed first.
+/// If a push is in a bundle, writes the bundle's owed rows and gives each of its messages a row of its own. Returns
+/// `false` if the budget was spent on the owed rows of older bundles, which come first.
 fn isolate(txn: &mut Txn<'_>, id: PushId) -> Result<bool, StoreError> {
     let Some(StoredPush::Bundle(_)) = txn.find_push(id)? else { return Ok(true) };
     let rows = txn.file_upto(id, txn.budget.items(1).max(BUNDLE_LEN_MAX));

@@ -91,8 +91,8 @@ pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
     Ok(Applied::Changed { changed, full: 0, next: later.first().copied() })
 }
 
-/// Takes the sessions and pending pushes from registered terminals that are about to be removed. Returns for how many
-/// of them, from the first on, this entry had room.
+/// Ends the sessions and drops the pending pushes of registered terminals that are about to be removed. Handles as many
+/// as this entry has room for, from the start of `nos`, and returns that number.
 pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     if txn.level() < Level::V0_4 {
         let now = &nos[..room::removable(txn, nos)?];

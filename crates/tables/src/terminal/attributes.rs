@@ -37,7 +37,8 @@ impl Tables {
     }
 }
 
-/// Finds the names with one seek per name and at most two per length, because the keys are sorted by length first.
+/// Returns up to `limit` of the names under the key prefix `all` that start with `beginning` and follow `after`. Keys
+/// are sorted by length first, so this takes one seek per name and at most two per length.
 fn names(
     tables: &impl Read,
     all: &Key,

@@ -26,7 +26,7 @@ use crate::{
 type Categories = BTreeSet<String>;
 
 impl Tables {
-    /// Returns the category of a whole push.
+    /// Returns the category of a push. `push` must be its own id, not that of one of its waves.
     pub fn category(&self, push: PushId) -> Option<String> {
         self.ask(|view| if view.agreed.has_categories { of_push(view, push) } else { Ok(None) })
     }
@@ -65,7 +65,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Must be called when a push or an opt-out gets a category.
+/// Records that categories are in use. Must be called when a push or an opt-out gets a category.
 pub(crate) fn enable(txn: &mut Txn<'_>) {
     if !std::mem::replace(&mut txn.agreed.has_categories, true) {
         txn.put(keys::has_categories(), &());
@@ -117,7 +117,7 @@ pub(super) fn among(
     Ok(out)
 }
 
-/// Returns whether a category has a list, or may get one.
+/// Returns whether the app stays within `CATEGORIES_MAX` if each of these categories has an opt-out list.
 pub(crate) fn has_room<'a>(
     txn: &Txn<'_>,
     app: AppId,
@@ -130,7 +130,8 @@ pub(crate) fn has_room<'a>(
     Ok(new == 0 || txn.read::<u64>(&keys::categories(app))?.unwrap_or(0) + new <= CATEGORIES_MAX as u64)
 }
 
-/// Adds a name to a list or removes it. If that changes the list, the caller must [`index`] the name's terminals.
+/// Adds a terminal id or alias to a category's list, or removes it. Returns whether the list has changed, in which case
+/// the caller must [`index`] the terminals with that id or alias.
 pub(super) fn set(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -171,7 +172,8 @@ fn count(txn: &mut Txn<'_>, key: Key, is_up: bool) -> Result<bool, StoreError> {
     Ok(before.min(after) == 0)
 }
 
-/// Updates the indexes for a terminal whose id and alias are now `names`, and returns the categories that it is out of.
+/// Updates the category indexes for a terminal whose id and alias are now `names`. Returns the categories that it has
+/// opted out of.
 pub(super) fn index(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -1,7 +1,7 @@
 //! Stores which terminals may have a connection to which pushes are written.
 //!
-//! Apply thus knows who can have a push that no receipt has reported yet, and a new leader knows the terminals of an edge
-//! that never resumes. The rows are small, because every connect and disconnect rewrites one.
+//! From this set, apply knows which terminals may have a push that no receipt has reported yet, and a new leader knows
+//! the terminals of an edge that never resumes. The rows are small, because every connect and disconnect rewrites one.
 
 use cluster_proto::{TerminalNo, TerminalSet, rows::ConnectedRow};
 use roaring::RoaringBitmap;
@@ -23,7 +23,7 @@ impl Tables {
         self.ask(all)
     }
 
-    /// Returns whether an edge may still report a connection that another edge's has replaced.
+    /// Returns whether an edge may still report a connection that a connection on another edge has taken over.
     pub fn may_be_replaced(&self) -> bool {
         self.ask(|view| Ok(view.get(&keys::may_be_replaced())?.is_some()))
     }
@@ -56,7 +56,7 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// See [`Tables::connected`].
+/// Returns all terminals that count as connected, like [`Tables::connected`].
 pub(crate) fn all(tables: &impl Read) -> Result<TerminalSet, StoreError> {
     let mut all = RoaringBitmap::new();
     tables.scan_prefix(&keys::all_connected(), &mut |key, bytes| {
@@ -83,7 +83,7 @@ pub(crate) fn rows_of(terminals: &TerminalSet) -> u64 {
     rows(&terminals.bitmap()).count() as u64
 }
 
-/// Returns the first number of each row that holds any of `terminals`.
+/// Returns the first terminal number of each row that covers any of `terminals`.
 fn rows(terminals: &RoaringBitmap) -> impl Iterator<Item = u32> {
     let row_from = |from: u32| terminals.range(from..).next().map(|no| no - no % ConnectedRow::LEN);
     std::iter::successors(row_from(0), move |first| row_from(first.checked_add(ConnectedRow::LEN)?))

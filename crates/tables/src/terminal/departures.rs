@@ -1,5 +1,5 @@
-//! Remembers for a few minutes which terminals have lost their users, so that an audience that was resolved on an earlier
-//! snapshot does not reach the next users.
+//! Remembers for a few minutes which terminals a user has left, so that a push whose audience was resolved on an
+//! earlier snapshot does not reach their next users.
 
 use cluster_proto::{AppId, Level, TerminalSet};
 use roaring::RoaringBitmap;
@@ -15,12 +15,12 @@ use crate::storage::{
 /// Rows are kept at least this long. Apply depends on this.
 pub(crate) const KEPT_MS: u64 = 300_000;
 
-/// The terminals whose users have left since some entry.
+/// The terminals that a user has left since a given log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// Those that have lost the pushes to their alias.
+    /// The terminals that no longer get the earlier pushes to their former alias.
     pub(crate) left: RoaringBitmap,
-    /// Those that have lost all pushes.
+    /// The terminals that no longer get any earlier push.
     pub(crate) signed_out: RoaringBitmap,
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn record(
     let is_new = set.is_empty();
     *set |= &*terminals.bitmap();
     if is_new {
-        // Removing two rows for each new one keeps up.
+        // Remove up to two expired rows for each new one, so that they do not pile up.
         let (mut old, end) =
             (Vec::new(), keys::recent_departures(app, txn.now_ms().saturating_sub(KEPT_MS), 0, false));
         txn.scan(&keys::recent_departures_of(app), end, &mut |key, _| {

@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Empty if nothing is recorded.
+    /// Returns a terminal's last connection and last refused attempt. The result is empty if nothing is recorded.
     pub fn last_connection(&self, no: TerminalNo) -> LastConnection {
         self.ask(|view| read::<LastConnection>(view, &keys::last_connection(no))).unwrap_or_default()
     }
@@ -24,7 +24,7 @@ pub(crate) fn record(
 ) -> Result<Applied, StoreError> {
     for (no, news) in all.into_iter().filter(|(no, _)| no.is_registered()) {
         let key = keys::last_connection(no);
-        // The row is removed with its terminal, so only a terminal without one may be deleted.
+        // Deleting a terminal removes this row, so the terminal's existence needs checking only if the row is missing.
         let mut row = match txn.read::<LastConnection>(&key)? {
             Some(row) => row,
             None if txn.read::<TerminalRow>(&keys::terminal(no))?.is_some() => LastConnection::default(),

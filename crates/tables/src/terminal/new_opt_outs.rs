@@ -21,7 +21,8 @@ impl NewOptOuts {
         }
     }
 
-    /// Adds `id` to the lists that have the id of the terminal `from`, or get it in this command.
+    /// Adds `id` to every list that has the id of the terminal `from`, including the lists that `from` joins in this
+    /// command.
     pub(crate) fn copy(
         &mut self,
         txn: &Txn<'_>,

@@ -51,7 +51,7 @@ pub(crate) fn find(txn: &Txn<'_>, app: AppId, id: &TerminalId) -> Result<Option<
     txn.read(&keys::terminal_id(app, id))
 }
 
-/// Returns the next permanent number.
+/// Assigns the next permanent number, for a terminal that is being registered.
 pub(super) fn take_registered(txn: &mut Txn<'_>) -> TerminalNo {
     txn.head.last_registered += 1;
     let no = TerminalNo(txn.head.last_registered);
@@ -95,7 +95,8 @@ pub(crate) fn insert_unnamed(txn: &mut Txn<'_>, app: AppId, shown: &TerminalId, 
     put_row(txn, app, shown, no, Attributes::default());
 }
 
-/// Gives up a temporary number whose session or share has ended. It waits until the pushes that may name it are purged.
+/// Gives up a temporary number whose session or share has ended. The number can be reused once the pushes that may
+/// contain it are purged.
 pub(crate) fn free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if no.is_registered() {
         return Ok(());
@@ -106,7 +107,8 @@ pub(crate) fn free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> 
     wait_for_purge(txn, no)
 }
 
-/// Makes a temporary number that [`free`] has just given back wait for the next purge instead. `id` was its holder.
+/// If [`free`] has just made a temporary number reusable, makes it wait for the next purge instead. `id` is the client
+/// that had the number.
 pub(crate) fn delay_reuse(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -169,7 +171,7 @@ fn put_row(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attri
     txn.put(keys::terminal(no), &row);
 }
 
-/// Cancels the pending release of a temporary number, because its client is using it again.
+/// Stops a temporary number from being freed after the next purges, because its client is using it again.
 fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
     if let Some(upto) = row.waits_for.take() {

@@ -3,8 +3,8 @@
 //! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias on the
 //! list matches all its [spellings]. Besides this general list, each of the app's [categories] has one.
 //!
-//! An opt-out takes effect at once. After an opt-in, a terminal leaves the index when it has been checked against the rest
-//! of the list, which for a widely shared alias is [deferred](crate::deferred).
+//! An opt-out takes effect at once. After an opt-in, a terminal leaves the index when it has been checked against the
+//! rest of the list, which for a widely shared alias is [deferred](crate::deferred).
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,8 @@ use crate::{
 const ROWS_PER_TERMINAL: usize = 6;
 
 impl Tables {
-    /// Returns the names after `after` on the general list or a category's: terminals, then aliases.
+    /// Returns up to `limit` entries after `after` on the general opt-out list, or on that of `category`. Terminal ids
+    /// come before aliases.
     pub fn opt_outs(
         &self,
         app: AppId,
@@ -69,18 +70,21 @@ impl Tables {
         self.ask_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
     }
 
-    /// Returns `false` if [`Self::is_declined`] holds for no push to this terminal.
+    /// Returns whether an opt-out may stop a push to this terminal. If not, [`Self::is_declined`] is `false` for every
+    /// push.
     pub fn may_decline(&self, app: AppId, no: TerminalNo) -> bool {
         no.is_registered()
             && self.ask(|view| {
-                // The categories of a widely shared alias's terminals are listed in steps.
+                // While work is deferred, the categories of a terminal with a widely shared alias may not be stored
+                // yet.
                 let has_category = view.agreed.has_categories
                     && (view.agreed.deferred.items > 0 || categories::has_any(view, app, no)?);
                 Ok(has_category || !among(view, app, &TerminalSet::one(no))?.is_empty())
             })
     }
 
-    /// Returns whether an opt-out stops a whole push that is already released to a terminal.
+    /// Returns whether an opt-out stops a push that is already released to a terminal. `push` must be its own id, not
+    /// that of one of its waves.
     pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
         !self.declining(app, push, &TerminalSet::one(no)).is_empty()
     }
@@ -92,7 +96,8 @@ impl Tables {
     }
 }
 
-/// Returns those of the terminals that the general list, or the list of a whole push's category, matches.
+/// Returns those of the terminals that the general list, or the list of the push's category, matches. `push` must be
+/// its own id, not that of one of its waves.
 pub(crate) fn of_push(
     tables: &impl Read,
     app: AppId,
@@ -183,7 +188,7 @@ fn index_keys(
     general.into_iter().chain(category.map(|name| keys::out_of_category(app, name, block)))
 }
 
-/// Returns `false` if [`of_push`] certainly finds nobody in this app.
+/// Returns whether the app has any opt-outs. If not, [`of_push`] finds no terminal.
 pub(crate) fn may_apply(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
     Ok((txn.agreed.has_categories && categories::is_used(txn, app)?) || is_used(txn, app)?)
 }
@@ -282,7 +287,8 @@ fn notify_leader(txn: &mut Txn<'_>, app: AppId, opted_out: &RoaringBitmap) {
     }
 }
 
-/// Like [`notify_leader`], for a terminal that has a new alias. The terminals of one command share a hint.
+/// Tells the leader that a terminal's new alias has opted it out. Unlike [`notify_leader`], extends the previous hint
+/// if it can, so that the terminals of one command share one.
 pub(super) fn notify_leader_of(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) {
     if txn.level() < Level::V0_4 {
         return;
@@ -348,7 +354,7 @@ fn named(txn: &Txn<'_>, app: AppId, name: &OptOut) -> Result<RoaringBitmap, Stor
     }
 }
 
-/// Returns the entries under which a list may have a terminal.
+/// Returns the list entries that would match a terminal: its alias and its id.
 fn entries(names: Names<'_>) -> Vec<OptOut> {
     let Some((id, alias)) = names else { return Vec::new() };
     alias.cloned().map(OptOut::Alias).into_iter().chain([OptOut::Terminal(id.clone())]).collect()

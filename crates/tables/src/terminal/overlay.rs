@@ -1,7 +1,7 @@
 //! Lays the record of a terminal's user over the terminal's own tags and profile.
 //!
-//! The terminal's rows and all indexes hold the result, so no reader needs to know of records. Every change starts from
-//! the terminal's [own] values, and ends with [`apply`].
+//! The terminal's rows and all indexes hold the combined values, so readers need not know about records. Every change
+//! starts from the terminal's [own] values, and ends with [`apply`].
 
 use cluster_proto::{
     AppId, TerminalNo,
@@ -17,13 +17,14 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns a terminal's tags with those of its user's record, sorted.
+    /// Returns a terminal's tags, including those from its user's record, sorted.
     pub fn tags_of(&self, no: TerminalNo) -> Vec<(String, String)> {
         let row = self.ask(|view| read::<TerminalRow>(view, &keys::terminal(no)));
         row.map(|row| row.attributes.tags).unwrap_or_default()
     }
 
-    /// Removes from a terminal's tags those of its user's record, and adds the own tags that they hide.
+    /// Returns a terminal's own tags, given its stored `tags`: removes those from its user's record, and restores the
+    /// own tags that the record hides.
     pub fn own_tags(&self, no: TerminalNo, tags: Vec<(String, String)>) -> Vec<(String, String)> {
         match self.ask(|view| read(view, &keys::overlay(no))) {
             Some(row) => uncovered(tags, row),
@@ -48,7 +49,8 @@ fn uncovered(mut tags: Vec<(String, String)>, row: OverlayRow) -> Vec<(String, S
     tags
 }
 
-/// Takes a terminal's own attributes, and returns those to store. Also updates its profile.
+/// Lays the user's record over a terminal's `own` attributes, and returns the attributes to store. Also stores the
+/// terminal's combined profile.
 pub(super) fn apply(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -21,7 +21,8 @@ use crate::{
     },
 };
 
-/// More than a login adds, even if most checks find a session and are queued again.
+/// The most owners that one login checks for removal. A login queues at most one check, so this keeps up even if most
+/// checks find a session and are queued again.
 const CHECKS_PER_LOGIN: usize = 16;
 
 impl Tables {
@@ -106,7 +107,8 @@ pub(crate) fn prove(txn: &mut Txn<'_>, app: AppId, ids: &[TerminalId]) -> Result
     Ok(Applied::Done)
 }
 
-/// Sets the owner for an operator. A device that may no longer log in must not be woken or read the inbox either.
+/// Replaces or removes a terminal's owner at an operator's request. If the previous owner may no longer log in, also
+/// removes the wake address and the inbox secret, so that the device can neither be woken nor read the inbox.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -1,8 +1,9 @@
 //! Stores the profiles of terminals, and the indexes from a language, time zone or quiet hours to terminals.
 //!
-//! Terminals choose their own language and zone, so neither has a limit that some could use up for the others. Zones
-//! are bounded by the zone database. Languages are never enumerated: a terminal is indexed under each of its
-//! [`fallbacks`], and a push looks up only the tags of its texts.
+//! Terminals choose their own language and time zone, so the number of distinct values is not limited: some terminals
+//! could use up such a limit for the others. Zones are bounded by the zone database. Languages are never enumerated: a
+//! terminal is indexed under each of its language's [`fallbacks`], and a push looks up only the language tags of its
+//! texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,12 +33,12 @@ use crate::{
 const FEW: u64 = 32;
 
 impl Tables {
-    /// Returns a terminal's profile, with its user's record and without its app's defaults.
+    /// Returns a terminal's profile, including the values from its user's record but not its app's defaults.
     pub fn profile(&self, no: TerminalNo) -> Profile {
         self.ask(|view| of(view, no))
     }
 
-    /// Returns a terminal's profile without its user's record.
+    /// Returns a terminal's own profile, without the values from its user's record.
     pub fn own_profile(&self, no: TerminalNo) -> Profile {
         self.ask(|view| {
             let overlay = read::<OverlayRow>(view, &keys::overlay(no))?.unwrap_or_default();
@@ -108,7 +109,8 @@ pub(crate) fn in_zone(
     set(tables, &keys::profile_index(app, ProfileField::TimeZone, block, zone.as_bytes()))
 }
 
-/// Returns, for each canonical tag, the terminals that it suits best. Those that no tag suits are in no set.
+/// Returns, for each of the canonical language `tags`, the terminals whose language it matches best. A terminal that
+/// matches no tag is in no set.
 pub(crate) fn by_language(
     tables: &impl Read,
     app: AppId,
@@ -236,7 +238,7 @@ pub(crate) fn check<'a>(
     Ok(if fits { Ok(()) } else { Err(Refusal::TooManyQuietHours) })
 }
 
-/// Changes the own profile of a terminal that is registered in `app`, and returns whether it differs now.
+/// Changes the own profile of a terminal that is registered in `app`, and returns whether anything changed.
 pub(crate) fn change(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -262,7 +264,8 @@ pub(crate) fn change(
     Ok(store(txn, app, no, &before, &before.changed(&shown))? || hides_change)
 }
 
-/// Moves the change of a value that the user's record hides to the hidden value.
+/// If the user's record hides this field of the terminal's own profile, applies `change` to the `hidden` value instead,
+/// and clears `change`.
 fn divert<T>(change: &mut Option<T>, hidden: &mut Option<T>) {
     if change.is_some() && hidden.is_some() {
         *hidden = change.take();

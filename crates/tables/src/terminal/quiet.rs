@@ -24,10 +24,10 @@ impl Tables {
         })
     }
 
-    /// Returns the number of changes of profiles so far, and the terminals of those after the first `count` if they are
-    /// still known. The number is local to this node, and grows only once the cluster has had quiet hours.
+    /// Returns how many profile changes this node has counted, and the terminals affected by the changes after the
+    /// first `count`, if those are still known. Changes are counted only once the cluster has had quiet hours.
     ///
-    /// A change of an app's defaults counts as one whose terminals are unknown.
+    /// A change of an app's defaults counts as a change whose terminals are unknown.
     pub fn profile_changes(&self, count: Option<u64>) -> (u64, Option<TerminalSet>) {
         let view = self.view();
         (view.profile_changes.count(), count.and_then(|count| view.profile_changes.after(count)))
@@ -53,8 +53,8 @@ impl Tables {
     }
 }
 
-/// Groups the quiet ones of `terminals` by the minutes until their quiet hours, and the `extra_minutes`, are over. Where
-/// the local time is unknown, a terminal with quiet hours is quiet for one minute.
+/// Groups those of `terminals` that are in their quiet hours, extended by `extra_minutes`, by the minutes that are
+/// left. If the local time of a zone is unknown, its terminals with quiet hours count as quiet for one more minute.
 pub(crate) fn by_minutes_left(
     tables: &impl Read,
     app: AppId,
@@ -66,7 +66,7 @@ pub(crate) fn by_minutes_left(
     let by_hours = by_hours(tables, app, terminals, defaults.quiet_hours)?;
     let with_hours: RoaringBitmap = by_hours.values().union();
 
-    // There are far fewer local times than zones.
+    // Group by local time, because there are far fewer distinct local times than zones.
     let mut by_minute = BTreeMap::<Option<u16>, RoaringBitmap>::new();
     let own_zones = profile::by_zone(tables, app, &with_hours)?;
     for (zone, group) in with_default(own_zones, with_hours, defaults.time_zone) {
@@ -85,7 +85,7 @@ pub(crate) fn by_minutes_left(
     Ok(found)
 }
 
-/// Returns those of `terminals` that have quiet hours at any time of the day.
+/// Returns those of `terminals` that have quiet hours, whether or not these are in effect now.
 pub(crate) fn with_hours(
     tables: &impl Read,
     app: AppId,

@@ -1,6 +1,7 @@
-//! Records that the cluster, and which apps, have had quiet hours. Until then, delivery reads no profiles.
+//! Records whether the cluster, and each app, has ever had quiet hours. Until then, delivery reads no profiles.
 //!
-//! The flag is never cleared, because a new leader must find what its predecessor has held.
+//! The flags are not cleared when quiet hours are removed, because a new leader must find the pushes that its
+//! predecessor has held back.
 
 use cluster_proto::AppId;
 

@@ -21,9 +21,10 @@ use crate::{
     },
 };
 
-/// The rows read for each device. Apply depends on this.
+/// The cost, in rows, of applying a record to one device. Apply depends on this.
 const ROWS_PER_DEVICE: usize = 4;
-/// So many devices of a user are updated at once, even if the entry's budget is spent. Apply depends on this.
+/// A user with up to this many devices has them updated at once, even if the entry's budget is spent. It also limits
+/// the devices that `profile_of` reads. Apply depends on this.
 const FEW_DEVICES: u64 = 8;
 
 impl Tables {
@@ -37,14 +38,15 @@ pub(crate) fn of(tables: &impl Read, app: AppId, alias: &str) -> Result<UserReco
     Ok(read(tables, &keys::record(app, alias))?.unwrap_or_default())
 }
 
-/// Returns the zones that an app's records have ever had.
+/// Returns the time zones that the records of an app's users have ever had.
 pub(crate) fn zones(tables: &impl Read, app: AppId) -> Result<Vec<String>, StoreError> {
     let prefix = keys::record_zone(app, "");
     let all = tables.keys(&prefix, usize::MAX)?;
     Ok(all.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
 }
 
-/// Returns a user's profile. Each value is the record's, or else that of `device`, or else the newest device's.
+/// Returns a user's profile. Each value comes from the user's record, or else from `device`, or else from the first of
+/// the user's `FEW_DEVICES` newest devices that has one.
 pub(crate) fn profile_of(
     tables: &impl Read,
     app: AppId,
@@ -104,7 +106,7 @@ pub(crate) fn store(
     } else {
         txn.put(keys::record(app, alias), record);
         aliases::add(txn, app, alias, 0)?;
-        // The fallback of a user without a device needs these.
+        // The fallback of a user without a device needs the record's time zone and quiet hours.
         record.profile.time_zone.iter().for_each(|zone| txn.put(keys::record_zone(app, zone), &()));
         if record.profile.quiet_hours.is_some_and(|hours| !hours.is_off()) {
             quiet_flag::set(txn, app);

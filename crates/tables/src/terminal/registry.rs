@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// The attributes of this many terminals, with the tags of their users, must fit in one frame.
+/// The most terminals in one `AttributesChanged` hint. Their attributes, including their users' tags, must fit in one
+/// frame.
 const ATTRIBUTES_PER_EFFECT_MAX: usize = 128;
 
 /// A terminal with a registered or temporary number.
@@ -153,7 +154,7 @@ pub(crate) fn update(
     Ok(no)
 }
 
-/// Must be called when the record of a terminal's user has changed.
+/// Recomputes a terminal's tags and profile from its user's record. Must be called when that record has changed.
 pub(super) fn apply_record(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
     let own = overlay::own(txn, no, &row.attributes)?;
@@ -219,7 +220,7 @@ pub(crate) fn clear_alias(
     Ok(Applied::LastPush(txn.push_id(txn.head.last_push)))
 }
 
-/// Ends the wakes and fallbacks of the user who leaves a terminal.
+/// Records that a user has left a terminal, which ends that user's wakes and fallbacks there.
 fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if txn.agreed.has_fallbacks && txn.get(&keys::terminal(no))?.is_some() {
         let commands = txn.head.commands;

@@ -39,7 +39,8 @@ impl Tables {
         self.ask(|view| Ok(view.get(&keys::has_sign_outs(app))?.is_some()))
     }
 
-    /// Returns whether nothing but sign-outs has revoked a credential of this date.
+    /// Returns whether a revoked credential that was issued at `issued_at` is revoked only by sign-outs, and not by a
+    /// revocation of the terminal or its app.
     pub fn is_only_signed_out(&self, app: AppId, id: &TerminalId, issued_at: u64) -> bool {
         let Some(no) = self.terminal_no(app, id) else { return false };
         self.ask(|view| {
@@ -57,7 +58,8 @@ impl Tables {
         }
     }
 
-    /// Returns whether a terminal may be connected. The time is in seconds since the epoch, or 0 without a credential.
+    /// Returns whether a terminal may be connected. `credential_issued_at` is in seconds since the epoch, or 0 without
+    /// a credential.
     pub fn standing(&self, app: AppId, id: &TerminalId, credential_issued_at: u64) -> Standing {
         self.ask(|view| {
             let Some(row) = view.app(app) else { return Ok(Standing::NoApp) };
@@ -74,8 +76,8 @@ fn revoked_until(view: &View, app: AppId, id: &TerminalId) -> Result<u64, StoreE
     Ok(read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0).max(of_app))
 }
 
-/// Returns the date of a credential that is issued now, in seconds. It follows every revocation, even one in this second,
-/// and no earlier credential has a later date.
+/// Returns the issue time for a new credential, in seconds since the epoch. It is later than every revocation, even one
+/// in this second, and not earlier than that of any previous credential.
 pub(crate) fn credential_date(
     txn: &Txn<'_>,
     app: AppId,

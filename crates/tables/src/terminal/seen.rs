@@ -33,7 +33,7 @@ impl Tables {
         self.ask_snapshot(|tables| last(tables, now_ms, &terminals.bitmap()))
     }
 
-    /// Returns whether any stored set is too old for `seen` to select at the log time `now_ms`.
+    /// Returns whether any stored set is too old for the audience term `seen` to select at the log time `now_ms`.
     pub fn seen_old(&self, now_ms: u64) -> bool {
         self.ask(|view| has_old(view, view.agreed.time.true_ms(now_ms)))
     }
@@ -44,12 +44,12 @@ impl Tables {
     }
 }
 
-/// Converts a true time to UTC days since the epoch.
+/// Converts a wall-clock time (not a log time) to UTC days since the epoch.
 fn day_of(at_ms: u64) -> u32 {
     u32::try_from(at_ms / DAY_MS).unwrap_or(u32::MAX)
 }
 
-/// Returns the earliest day that `seen` can select at `at_ms`.
+/// Returns the earliest day that the audience term `seen` can select at `at_ms`.
 fn first_day(at_ms: u64) -> u32 {
     day_of(at_ms).saturating_sub(u32::from(SEEN_DAYS_MAX))
 }
@@ -79,7 +79,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, day: u32, terminals: &TerminalSet) -> Re
     Ok(Applied::Done)
 }
 
-/// Returns whether any stored set is too old for `seen` to select.
+/// Returns whether any stored set is too old for the audience term `seen` to select.
 fn has_old(tables: &impl Read, true_ms: u64) -> Result<bool, StoreError> {
     let mut has_old = false;
     tables.scan(&keys::seen_all(), keys::seen_on(first_day(true_ms)), &mut |_, _| {
@@ -108,7 +108,7 @@ pub(crate) fn within(
     Ok(part - left)
 }
 
-/// Returns the last day on which each of these terminals was seen, among the days that `seen` can select.
+/// Returns the last day on which each of these terminals was seen. Omits those not seen since `first_day`.
 fn last(
     tables: &impl Read,
     now_ms: u64,

@@ -1,7 +1,7 @@
 //! Tracks which of a terminal's attributes belong to its user.
 //!
-//! Pushes and sessions depend on this domain, so what a change of alias means for them is only noted here.
-//! `spanning::sign_in::finish_command` does that work.
+//! A change of alias also affects pushes and sessions, but their modules depend on this one. So the change is only
+//! noted in the transaction here, and `spanning::sign_in::finish_command` does that work.
 
 use cluster_proto::{
     AppId, PushId, TerminalNo, profile::ProfileChange, rows::Attributes, sign_in::SignInRow,
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the sorted keys of the tags that leave with a terminal's user.
+    /// Returns the sorted keys of the tags that belong to a terminal's user, and are removed when that user leaves.
     pub fn user_tag_keys(&self, no: TerminalNo) -> Vec<String> {
         self.ask(|view| Ok(read::<SignInRow>(view, &keys::sign_in(no))?.unwrap_or_default().tag_keys))
     }
@@ -25,7 +25,8 @@ pub(crate) fn row(txn: &Txn<'_>, no: TerminalNo) -> Result<SignInRow, StoreError
     Ok(txn.read(&keys::sign_in(no))?.unwrap_or_default())
 }
 
-/// Takes a terminal's own attributes, and leaves out the tags of a sign-in if a change gives another `alias`.
+/// Returns the own attributes (`before`) that a terminal keeps when a command sets `alias`. If that replaces or removes
+/// an alias, the tags from the previous user's sign-in are left out.
 pub(crate) fn inherited(
     txn: &Txn<'_>,
     no: TerminalNo,
@@ -40,7 +41,8 @@ pub(crate) fn inherited(
     Ok(attributes)
 }
 
-/// Must be called when the alias of a registered terminal changes.
+/// Resets a terminal's sign-in state, and notes the sign-out of the previous user if the app asks for one. Must be
+/// called when the alias of a registered terminal changes.
 pub(super) fn alias_changed(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -58,7 +60,8 @@ pub(super) fn alias_changed(
     note_device(txn, app, after)
 }
 
-/// Must be called when a terminal is revoked, which unlike a sign-out spares no login.
+/// Records that a terminal's last revocation is not a sign-out, so that no login is exempt from it. Must be called when
+/// a terminal is revoked.
 pub(crate) fn revoked(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<SignInRow>(&keys::sign_in(no))? {
         txn.put(keys::sign_in(no), &SignInRow { device_revoked_until: None, ..row });
@@ -66,7 +69,8 @@ pub(crate) fn revoked(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreErro
     Ok(())
 }
 
-/// Notes that the user with these attributes has a terminal now.
+/// Notes the pushes that wait for a device of the user in `attributes`, so that they are released at the end of the
+/// command.
 pub(super) fn note_device(txn: &mut Txn<'_>, app: AppId, attributes: &Attributes) -> Result<(), StoreError> {
     if let Some(alias) = &attributes.alias
         && let Some(waiting) = txn.read::<Vec<PushId>>(&keys::waiting_for_device(app, alias))?
@@ -76,7 +80,8 @@ pub(super) fn note_device(txn: &mut Txn<'_>, app: AppId, attributes: &Attributes
     Ok(())
 }
 
-/// Quiet hours are the user's choice, whereas language and time zone are settings of the device.
+/// Removes a terminal's own quiet hours when its user leaves. They are the user's choice, whereas language and time
+/// zone are settings of the device.
 pub(crate) fn forget_quiet_hours(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     let removal = ProfileChange { quiet_hours: Some(None), ..ProfileChange::default() };
     profile::change(txn, app, no, &removal).map(drop)

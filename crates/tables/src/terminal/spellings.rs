@@ -1,7 +1,8 @@
 //! Finds the spellings of an alias or tag that differ only in Unicode normalisation.
 //!
-//! Names are stored as they were given. The composed and the decomposed spelling can be computed from any other. Aliases
-//! in a mixed spelling cannot, so from level 8 on they are indexed under the composed one.
+//! Names are stored as they were given. The composed and the decomposed spelling can be computed from any other. A
+//! *mixed* spelling, which is neither, cannot be computed, so from level 8 on such aliases are indexed under their
+//! composed spelling.
 
 use std::collections::BTreeSet;
 
@@ -15,19 +16,19 @@ use crate::{
 };
 
 impl Tables {
-    /// Whether a terminal has another spelling of this composed alias.
+    /// Returns whether any terminal has another spelling of this composed alias.
     pub fn has_alias_variant(&self, app: AppId, alias: &str) -> bool {
         let other = Some(decomposed(alias)).filter(|other| other != alias);
         let prefixes = other.map(|other| keys::aliased_blocks(app, &other));
         self.has_any(prefixes.into_iter().chain([keys::mixed_aliases(app, alias)]))
     }
 
-    /// Whether a terminal has this composed tag with its key or value decomposed.
+    /// Returns whether any terminal has this composed tag with its key or value decomposed.
     pub fn has_tag_variant(&self, app: AppId, key: &str, value: &str) -> bool {
         self.has_any(variants(key, value).iter().map(|(key, value)| keys::tagged_blocks(app, key, value)))
     }
 
-    /// The same of a push and a label.
+    /// Returns whether any push has this composed label with its key or value decomposed.
     pub fn has_label_variant(&self, app: AppId, label: &PushLabel) -> bool {
         variants(&label.key, &label.value).into_iter().any(|(key, value)| {
             let label = PushLabel { key, value };
@@ -91,7 +92,7 @@ pub(super) fn mixed_opt_outs(
     txn.keys(&prefix, limit)?.iter().map(spelling).collect()
 }
 
-/// The alias of a terminal has changed.
+/// Updates the index of mixed spellings when a terminal's alias changes from `before` to `after`.
 pub(super) fn follow_alias(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -110,7 +111,7 @@ pub(super) fn follow_alias(
     }
 }
 
-/// A name was added to the opt-out list, or removed.
+/// Updates the index of mixed spellings when `name` is added to the general opt-out list (`is_out`) or removed from it.
 pub(super) fn follow_opt_out(txn: &mut Txn<'_>, app: AppId, name: &OptOut, is_out: bool) {
     if let OptOut::Alias(alias) = name
         && is_active(txn)

@@ -1,7 +1,7 @@
 //! Stores the wake address and the inbox secret of a terminal. A logout, a revocation or a deletion removes both.
 //!
-//! A native address stays when its user leaves: an app without a library could not register it again, and has no key or
-//! secret that the user could take along.
+//! A *native* address, that of a device application without a Carillon library, stays when its user leaves. Such an
+//! application could not register it again, and has no key or secret that the previous user could keep.
 
 pub(crate) mod index;
 
@@ -25,11 +25,11 @@ use crate::{
 
 /// Scanning past this many rows costs about as much as looking one up.
 const SCAN_GAP_MAX: u32 = 8;
-/// Fewer rows do not repay the start of a scan.
+/// The fewest addresses for which a scan is cheaper than separate lookups.
 const SCAN_LEN_MIN: usize = 8;
-/// Apply depends on this.
+/// The most links that `successors` follows. Apply depends on this.
 const SUCCESSORS_MAX: usize = 8;
-/// No app's [`Validity`] covers this.
+/// An authority that no app's [`Validity`] covers, which makes an address void.
 const NO_AUTHORITY: WakeAuthority = WakeAuthority { app_revoked_until: u64::MAX, signed_by: None };
 
 impl Tables {
@@ -59,7 +59,8 @@ impl Tables {
         self.ask(|view| read(view, &keys::wake_target(app, target)))
     }
 
-    /// Returns the latest date of a credential from before a terminal's last user left, in seconds since the Unix epoch.
+    /// Returns the latest issue time of a credential from before a terminal's last user left, in seconds since the Unix
+    /// epoch.
     pub fn logged_out_at(&self, no: TerminalNo) -> Option<u64> {
         self.ask(|view| read(view, &keys::logged_out_at(no)))
     }
@@ -115,7 +116,7 @@ impl Validity {
     }
 }
 
-/// Returns what an inbox secret rests on, if the secret is the terminal's.
+/// Returns the authority under which an inbox secret was issued, or `None` if it is not the terminal's secret.
 pub(crate) fn inbox_authority(
     tables: &impl Read,
     access: &InboxAccess,
@@ -143,8 +144,8 @@ pub(crate) struct PreviousHolder {
     pub(crate) was_native: bool,
 }
 
-/// Stores an address, and returns the other terminal that had it. That terminal loses its inbox too, because the device
-/// has changed its identity.
+/// Stores a terminal's address. If another terminal had that address, returns it. That terminal loses its inbox secret
+/// too, because the device has changed its identity.
 pub(crate) fn put(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -157,7 +158,7 @@ pub(crate) fn put(
         let was_native = is_native(txn, holder)?;
         if was_native {
             txn.put(keys::successor(app, holder), &SuccessorRow { no, is_current: true });
-            // Prevents a cycle.
+            // Remove the new holder's own link, so that the links form no cycle.
             txn.delete(keys::successor(app, no));
         }
         previous = Some(PreviousHolder { no: holder, was_native });
@@ -173,7 +174,8 @@ pub(crate) fn put(
     Ok(previous)
 }
 
-/// Returns the terminals that have taken a terminal's last address in turn, if that was native. They are the same device.
+/// If a terminal's last address was native, returns the terminals that have since taken it over, in order. They are all
+/// the same device.
 pub(crate) fn successors(
     tables: &impl Read,
     app: AppId,
@@ -201,7 +203,8 @@ pub(crate) fn insert(
     index::follow(txn, app, no, row, true)
 }
 
-/// Makes an address unusable. The terminal still holds it, so that whoever takes it can be given the opt-outs.
+/// Makes a terminal's address unusable. The terminal keeps it, so that its opt-outs can be copied to the next terminal
+/// that registers the address.
 pub(crate) fn void(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<AddressRow>(&keys::wake_address(no))? {
         let row = new_row(txn, row.address, NO_AUTHORITY);
@@ -229,7 +232,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<()
     Ok(())
 }
 
-/// Like [`forget`], for a user who leaves the terminal.
+/// Like [`forget`], but keeps a native address. Called when a user leaves the terminal.
 pub(crate) fn forget_user(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if is_native(txn, no)? { Ok(()) } else { forget(txn, app, no) }
 }
@@ -239,7 +242,7 @@ fn is_native(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
         && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| row.address.is_native()))
 }
 
-/// Like [`forget_user`], and keeps the previous user's credentials from registering again.
+/// Like [`forget_user`], and also prevents the previous user's credentials from registering an address again.
 pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if txn.level() >= Level::V0_3
         && let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(no))?

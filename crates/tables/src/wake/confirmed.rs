@@ -16,7 +16,8 @@ use crate::{
     storage::{error::StoreError, keys, txn::Txn},
 };
 
-/// Ignores a wake that was only a signal, because its terminal must still be able to fetch the push.
+/// Settles each push as delivered for its terminal. Ignores a wake that carried only a signal and not the message,
+/// because its terminal must still be able to fetch the push.
 pub(super) fn record(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -1,6 +1,7 @@
 //! Records what a terminal fetches from its inbox, and what it reports there.
 //!
-//! The inbox returns nothing that only a subscription selected, because ACL rules decide on that at the edge.
+//! The inbox returns no push that selected the terminal only by a subscription, because that is subject to ACL rules,
+//! which only the edge checks.
 
 use cluster_proto::{
     AppReceipt, Level, PushId, PushKind, State, TerminalNo, TerminalSet,
@@ -23,7 +24,8 @@ use crate::{
     terminal::{opt_out, profile, wake_address::inbox_app},
 };
 
-/// A push with a plan must be named by the terminal's wave.
+/// Records that a terminal fetches these pushes, and returns those that it may be given. For a push with a plan, the id
+/// must be that of the terminal's wave.
 pub(super) fn fetch(
     txn: &mut Txn<'_>,
     access: &InboxAccess,
@@ -52,7 +54,8 @@ pub(super) fn fetch(
     Ok(Applied::Fetched(fetched))
 }
 
-/// The leader leaves out declined pushes, but an opt-out may be committed after it has read the page.
+/// Returns whether the terminal has opted out of a push. The leader already leaves such pushes out, but an opt-out may
+/// be committed after the leader has read the inbox.
 fn is_declined(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -> Result<bool, StoreError> {
     Ok(txn.level() >= Level::V0_4
         && !opt_out::of_push(txn, push.row.app, push.id, &TerminalSet::one(no))?.is_empty()
@@ -83,7 +86,7 @@ pub(super) fn report(
             push.close(txn)?;
         }
     }
-    // A resumed session would repeat a begun QoS 2 delivery, perhaps to the next user.
+    // Otherwise a resumed session would repeat a begun QoS 2 delivery, perhaps to the next user.
     exchanges::end_taken(txn, no, &taken)?;
     let displayed: Vec<_> = report.displayed.into_iter().map(PushName::Id).collect();
     let opened = clicks.into_iter().map(PushName::Click).chain(report.opened.into_iter().map(PushName::Id));

@@ -1,7 +1,8 @@
-//! The queue of pushes and waves whose terminals have to be woken, and the claims on those terminals.
+//! The queue of *jobs*, the pushes and waves whose terminals have to be woken, and the *claims* that the leader logs
+//! before it tries to wake a terminal.
 //!
-//! A job stores no progress. Whoever is pending and has no mark is still to be woken, so a new leader repeats exactly the
-//! attempts whose results were not recorded.
+//! A job stores no progress. Every pending terminal without a recorded result (a `Mark`) is still to be woken, so a new
+//! leader repeats exactly the attempts whose results were not recorded.
 
 use cluster_proto::{
     AppId, PushId, State, TerminalSet,
@@ -115,7 +116,8 @@ pub(super) fn finish(txn: &mut Txn<'_>, app: AppId, jobs: &[PushId]) -> Result<A
     Ok(Applied::Done)
 }
 
-/// Returns those of `terminals` that may be given the message now (I3). `push` was opened by `id`.
+/// Returns those of `terminals` that may be given the message now (I3). `id` is the id of the push or wave with which
+/// `push` was opened.
 pub(super) fn deliverable(
     txn: &Txn<'_>,
     id: PushId,

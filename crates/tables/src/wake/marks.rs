@@ -25,18 +25,18 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the wake options and counts of a push, which must be named by its own id.
+    /// Returns the wake options and counts of a push. `push` must be its own id, not that of one of its waves.
     pub fn wake_status(&self, push: PushId) -> WakePushRow {
         self.ask(|view| if view.agreed.has_wakes { read(view, &keys::wake_push(push)) } else { Ok(None) })
             .unwrap_or_default()
     }
 
-    /// Returns the overrides of a push that wakes, which must be named by its own id.
+    /// Returns the wake overrides of a push. `push` must be its own id, not that of one of its waves.
     pub fn wake_overrides(&self, push: PushId) -> Overrides {
         self.ask(|view| read(view, &keys::wake_overrides(push))).unwrap_or_default()
     }
 
-    /// Returns the terminals that have a mark.
+    /// Returns the terminals whose wake for a push had the result `mark`.
     pub fn wake_marked(&self, push: PushId, mark: Mark) -> TerminalSet {
         self.ask_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
     }
@@ -56,7 +56,7 @@ impl Tables {
         self.ask_snapshot(|tables| WakeSet::Native.all(tables, push)).into()
     }
 
-    /// Returns a terminal's mark.
+    /// Returns the result of waking a terminal for a push, if one is recorded.
     pub fn wake_mark_of(&self, push: PushId, no: TerminalNo) -> Option<Mark> {
         let has = |mark: &Mark| {
             self.ask(|view| WakeSet::Marked(*mark).block(view, push, no.block())).contains(no.0)

@@ -35,7 +35,7 @@ impl Tables {
         has_wakes && !self.wake_settings(app).services.is_empty()
     }
 
-    /// Returns whether an app's notifications wake if their requests do not say.
+    /// Returns whether an app's notifications wake their terminals if the request does not specify it.
     pub fn wakes_by_default(&self, app: AppId) -> bool {
         self.ask(|view| Ok(view.show(&keys::wakes_by_default(app), |_| ())?.is_some()))
     }
@@ -148,7 +148,8 @@ pub(super) fn set_address(
     }
     let row = wake_address::new_row(txn, address, authority);
     if let Some(PreviousHolder { no: from, was_native: true }) = wake_address::put(txn, app, no, &row)? {
-        // An updated app may register under another id than it was imported with.
+        // After an update that adds a Carillon library, a device may register under another id than it was imported
+        // with, and must keep its opt-outs.
         let mut opt_outs = NewOptOuts::default();
         opt_outs.copy(txn, from, &terminal.id)?;
         opt_outs.store(txn, app)?;

@@ -32,7 +32,7 @@ use crate::{
     },
 };
 
-/// The reads that all `users` of one expression share.
+/// The cached reads that all `users` terms of one expression share.
 #[derive(Default)]
 pub(super) struct Cache {
     spans: RefCell<SpanCache>,
@@ -58,7 +58,8 @@ pub(crate) fn check_pace(
     Ok(if terminals <= PACED_USERS_TERMINALS_MAX { Ok(()) } else { Err(Refusal::UsersWithPace) })
 }
 
-/// Returns the few terminals to which an audience with `users` is limited, if it names them.
+/// If an audience has a `users` term and can select only a few terminals that it names by id or alias, returns those
+/// terminals.
 pub(super) fn scope(
     tables: &impl Read,
     app: AppId,
@@ -95,7 +96,8 @@ fn named_limit(
     Ok(limit.filter(|limit| limit.len() <= LOOKUPS_MAX))
 }
 
-/// Returns the current and former devices of the users of `terminals`, which alone decide whether those are selected.
+/// Returns the current and former devices of the users of `terminals`. Only these devices affect whether a `users` term
+/// selects any of `terminals`.
 fn related(tables: &impl Read, app: AppId, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
     let named = Recipients { current: terminals.clone(), departed: Departed::new() };
     Ok(named.look_up_devices(tables, app)? | users::history::former_devices(tables, app, terminals)?)
@@ -132,7 +134,8 @@ fn status_in_scope(
     Ok(terminals)
 }
 
-/// Returns the terminals whose status belongs to no user.
+/// Returns the terminals whose application receipt for a push cannot be attributed to a user, if `leaf` selects by such
+/// a receipt.
 fn unattributed(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<RoaringBitmap, StoreError> {
     match leaf {
         Audience::Reported(_, what) | Audience::Campaign(_, Who::Reported(what)) => {
@@ -247,7 +250,8 @@ impl Operand {
         }
     }
 
-    /// Returns the terminals that are selected with a former user. Only a status adds one; other leaves can remove it.
+    /// Returns the selected pairs of a terminal and a former user. Only a status leaf adds such a pair; other leaves
+    /// can only exclude it.
     fn departed(&self) -> Departed {
         match self {
             Self::Status(recipients) => recipients.departed.clone(),

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// The most rows that one page reads. A user without devices may have a row too.
+/// The most alias rows that one page reads. It may list fewer, because users without devices may have rows too.
 const EXAMINED_MAX: usize = 100_000;
 
 /// One page of an app's users.
@@ -35,7 +35,7 @@ impl Tables {
             if let Some(terminals) = view.devices.read().get(app, alias) {
                 return Ok(Some(terminals.len() as u32));
             }
-            // An incomplete index may have counted only some of them.
+            // An incomplete index may have counted only some of the alias's terminals.
             let is_complete =
                 view.agreed.level >= Level::V0_3 && view.get(&keys::first_unindexed())?.is_none();
             let row = is_complete.then(|| read::<AliasRow>(view, &keys::alias(app, alias)));
@@ -43,7 +43,8 @@ impl Tables {
         })
     }
 
-    /// Lists the aliases that begin with `prefix`, sort after `after`, and have a device or, `with_records`, a record.
+    /// Lists up to `limit` aliases that begin with `prefix`, sort after `after`, and have a device. If `with_records`
+    /// is set, also lists those that have only a record.
     pub fn aliases(
         &self,
         app: AppId,
@@ -85,7 +86,8 @@ pub(crate) fn number(tables: &impl Read, app: AppId, alias: &str) -> Result<u32,
     Ok(read::<AliasRow>(tables, &keys::alias(app, alias))?.map_or(NO_USER, |row| row.user))
 }
 
-/// Counts more devices of an alias, and returns the user's number.
+/// Adds `devices` to an alias's count of devices, and returns the user's number. A new alias gets the next number, or
+/// `NO_USER` if none is left.
 pub(in crate::terminal) fn add(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -131,7 +133,8 @@ fn is_unused(txn: &Txn<'_>, app: AppId, alias: &str, row: &AliasRow) -> Result<b
         && !(txn.agreed.has_records && txn.get(&keys::record(app, alias))?.is_some()))
 }
 
-/// Keeps an alias for the longest period of its app's caps, which count by its number. Returns `false` without caps.
+/// Keeps an unused alias for the longest period of its app's frequency caps, which count pushes by user number. Returns
+/// `false` if the app has no caps.
 fn keep_for_caps(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<bool, StoreError> {
     let caps = rules::of(txn, app)?.map(|rules| rules.caps).unwrap_or_default();
     let Some(until_ms) = caps.iter().map(|cap| cap.free_at_ms(txn.now_ms())).max() else { return Ok(false) };

@@ -65,7 +65,7 @@ pub(super) fn set(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, user: u32) -> R
     Ok(())
 }
 
-/// Returns each terminal with its *person*: the number of its user, or else a number that no user has.
+/// Returns each terminal with its user's number. A terminal without an alias gets a stand-in number that no user has.
 pub(crate) fn persons(
     tables: &impl Read,
     app: AppId,
@@ -86,7 +86,8 @@ pub(crate) fn persons(
     Ok(found)
 }
 
-/// Returns the first of `terminals` from `from` on that lies beyond the next `rows` rows, and reduces `rows` by those used.
+/// Returns the first of `terminals`, from `from` on, whose user cannot be read within `rows` rows, or `None` if all
+/// can. Subtracts the rows that are needed from `rows`.
 pub(crate) fn first_beyond(terminals: &RoaringBitmap, from: u32, rows: &mut usize) -> Option<u32> {
     let mut next = terminals.range(from..).next()?;
     while *rows > 0 {
@@ -143,7 +144,7 @@ impl SpanCache {
             Some(span) => span,
             None => Span::load_range(tables, app, first, first | 0xffff)?,
         };
-        // Each pass ascends, so evicting the lowest block would make all of them miss.
+        // Evict the highest block. Each pass ascends, so evicting the lowest would make every lookup miss.
         if self.0.len() == CACHED_BLOCKS_MAX {
             self.0.pop_last();
         }
@@ -151,7 +152,8 @@ impl SpanCache {
     }
 }
 
-/// A set of user numbers. They come in no order, for which plain bits are much faster than a Roaring bitmap.
+/// A set of user numbers. They are inserted in random order, for which a plain bit vector is much faster than a Roaring
+/// bitmap.
 #[derive(Debug, Default)]
 pub(crate) struct UserSet(Vec<u64>);
 

@@ -1,6 +1,7 @@
-//! Remembers the users who have left terminals, for as long as a push from their time is stored.
+//! Remembers the users who have left terminals, for as long as any push from before they left is stored.
 //!
-//! A terminal's first alias is no such change: what it did before belongs to the user who then signs in.
+//! Giving a terminal its first alias is not recorded: what the terminal did before belongs to the user who then signs
+//! in.
 
 use std::collections::BTreeMap;
 
@@ -35,10 +36,11 @@ impl HistoryCache {
     }
 }
 
-/// The changes of user since some push.
+/// The users who have left terminals since a given push.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// By terminal and the last push before the change. `None` if the user who left is back.
+    /// The user who left, by terminal and by the last push id before the change. `None` if that is the terminal's
+    /// current user again.
     changes: BTreeMap<(u32, PushId), Option<FormerUser>>,
     /// The terminals in `changes`.
     terminals: RoaringBitmap,
@@ -138,7 +140,8 @@ pub(crate) fn left_by(tables: &impl Read, app: AppId, user: u32) -> Result<Roari
     Ok(devices)
 }
 
-/// Records that a user leaves a terminal, unless no push can concern the user's time there.
+/// Records that a user leaves a terminal, unless no push is stored, or none has been accepted since the previous user
+/// left it.
 pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> Result<(), StoreError> {
     let last_push = txn.push_id(txn.head.last_push);
     let key = keys::departure(last_push, no);
@@ -161,7 +164,8 @@ pub(crate) fn last_user(tables: &impl Read, app: AppId, no: TerminalNo) -> Resul
     Ok(last)
 }
 
-/// Removes a user's name from the history. The number stays, so that the next user of a device is not given that past.
+/// Removes a user's alias from the history. The user's number stays, so that earlier pushes are not attributed to the
+/// next user of a device.
 pub(super) fn remove_name(txn: &mut Txn<'_>, app: AppId, user: u32) -> Result<(), StoreError> {
     let prefix = keys::former_devices(app, user);
     let nameless = FormerUser { app, user, alias: String::new() };
@@ -174,7 +178,7 @@ pub(super) fn remove_name(txn: &mut Txn<'_>, app: AppId, user: u32) -> Result<()
     Ok(())
 }
 
-/// Returns the oldest changes that were made before a push.
+/// Returns up to `limit` of the oldest changes of user that were made before `push` was accepted.
 pub(super) fn before(
     tables: &impl Read,
     push: PushId,

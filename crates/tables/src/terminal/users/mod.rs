@@ -1,8 +1,8 @@
 //! Maps terminals to their users, from level 8. A user is an alias, or a terminal without one.
 //!
-//! The index from aliases to terminals has a row for each user, which is too slow to count millions of them. So each of
-//! the [`aliases`] has a dense number, the [`column`](mod@column) holds that number for each terminal, and the [`history`] says
-//! whose a terminal was when an earlier push went out.
+//! The index from aliases to terminals has a row for each user, which is too slow for counting millions of them. So
+//! each of the [`aliases`] has a dense number, the [`column`](mod@column) holds that number for each terminal, and the
+//! [`history`] says which user a terminal had when an earlier push went out.
 
 pub(crate) mod aliases;
 pub(crate) mod column;
@@ -25,12 +25,14 @@ use crate::{
     },
 };
 
-/// The entry that raises the level indexes this many terminals, so a small cluster never waits. Apply depends on this.
+/// The entry that raises the cluster to level 8 indexes this many terminals, so a small cluster has its index at once.
+/// Apply depends on this.
 const FIRST_STEP: usize = 4_096;
 
-/// No terminal has a number from this one on, so these can stand for users. Apply depends on this.
+/// No terminal has this number or a higher one, so such numbers can stand for users. Apply depends on this.
 pub(crate) const NO_TERMINAL_FIRST: u32 = 0xff00_0000;
-/// How [`reserve_number`] searches for a free one. User numbers are dense, so it takes large steps. Apply depends on these.
+/// The stride and the limit of [`reserve_number`]'s search for a free stand-in terminal number. The stride is large
+/// because user numbers are dense. Apply depends on these.
 const PROBE_STEP: u32 = 0x9e_3779;
 const PROBES_MAX: usize = 1_024;
 
@@ -97,11 +99,12 @@ pub(super) fn follow(
     column::set(txn, app, no, user.unwrap_or(column::NO_USER))
 }
 
-/// Returns the number of a user who may have no terminal. The user keeps it while any push so far is stored.
+/// Returns the number of a user who may have no terminal, and keeps it assigned while any push so far is stored. To
+/// that end, the history records that the user has left a stand-in terminal.
 pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
     let user = aliases::add(txn, app, alias, 0)?;
     let former = FormerUser { app, user, alias: alias.to_owned() };
-    // The keys of the history have no app, so another app's user may have taken this number.
+    // The keys of the history have no app, so another app's user may already have this stand-in terminal number.
     let last_push = txn.push_id(txn.head.last_push);
     for no in (0..).take(PROBES_MAX).map(|attempt: u32| {
         TerminalNo(NO_TERMINAL_FIRST | user.wrapping_add(attempt.wrapping_mul(PROBE_STEP)))
@@ -174,7 +177,7 @@ fn index_from(txn: &mut Txn<'_>, first: TerminalNo, limit: usize) -> Result<(), 
     Ok(())
 }
 
-/// Removes what is left of a deleted app once its terminals are gone. Returns how much of `limit` that took.
+/// Removes up to `limit` changes of user of a deleted app whose terminals are gone, and returns how many it removed.
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
     if txn.level() < Level::V0_3 {
         return Ok(0);

@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Indexing reads an address and its terminal, and changes a set. Apply depends on this.
+/// The cost, in rows, of indexing one address: reading it and its terminal, and changing a set. Apply depends on this.
 const ROWS_EACH: usize = 3;
 
 impl Tables {
@@ -41,7 +41,7 @@ impl Tables {
     }
 }
 
-/// Must be called when an address is stored or removed.
+/// Adds an address to the index (`is_stored`) or removes it. Must be called whenever an address is stored or removed.
 pub(super) fn follow(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -103,7 +103,7 @@ pub(crate) fn is_complete(tables: &impl Read) -> Result<bool, StoreError> {
     Ok(level >= Level::V0_4.number() && deferred::ordinals(tables, QueueId::Addresses)?.is_empty())
 }
 
-/// Must be called when the cluster reaches level 9.
+/// Begins to index the existing addresses. Must be called when the cluster reaches level 9.
 pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if txn.agreed.has_wakes && step(txn, &Key::new())?.is_some() {
         deferred::append(txn, QueueId::Addresses, Work::IndexAddresses)?;
