@@ -54,7 +54,7 @@ struct Link {
     handle: ControlHandle,
     peer: Identity,
     caller: Caller,
-    /// Where payloads are read from disk, and inbox requests are served.
+    /// The runtime that reads payloads from disk and serves inbox requests.
     reads: Handle,
 }
 
@@ -154,7 +154,7 @@ impl Link {
     }
 }
 
-/// Binds a method of the link's screen, for the task of one stream.
+/// Returns a closure that calls `method` on a shared `screen`, so that the task of one stream can own it.
 fn screened<T>(
     screen: &Arc<Screen>,
     method: fn(&Screen, T) -> Option<T>,
@@ -174,8 +174,9 @@ async fn tell<T: Serialize + DeserializeOwned>(
     std::future::pending().await
 }
 
-/// Returns the refusal or redirect for an edge that must not be served here: its certificate does not allow it, it is
-/// excluded or may belong to the old cluster, or this node is not a leader in contact with a quorum.
+/// Returns the refusal or redirect for an edge that must not be served here: its certificate does not allow it,
+/// `exclusion` gives a reason, it may belong to the cluster from which this one was restored or recovered, or this node
+/// is not a leader in contact with a quorum.
 fn not_welcome(
     handle: &ControlHandle,
     peer: &Identity,
@@ -195,13 +196,14 @@ fn not_welcome(
         return Some(LeaderControl::Redirect { leader: None });
     }
     let leadership = *handle.leadership().borrow();
-    // Neither a restored copy nor a lagging follower knows whether the node was added again.
+    // Only the leader checks this: neither a restored copy nor a lagging follower knows whether a removed node was
+    // added again.
     if leadership.is_leader
         && let Some(why) = exclusion(handle.group(), peer, level)
     {
         let reason = format!("edge {} {why}", hello.edge);
-        // Ending the recorded incarnation makes the edge disconnect its terminals. The next one is never recorded, so
-        // it pauses between attempts.
+        // Ending the recorded incarnation makes the edge disconnect its terminals. Its next incarnation is never
+        // recorded, so it gets a plain refusal, after which the edge pauses before it retries.
         let incarnation_over = handle.group().tables().last_life(hello.edge) == Some(hello.incarnation);
         return Some(LeaderControl::Refused { reason, incarnation_over });
     }
@@ -213,7 +215,8 @@ fn not_welcome(
     Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
 }
 
-/// Fails once the edge is excluded, or is to return to the old cluster, which was found running after this link began.
+/// Runs until the edge must no longer be served, and returns the reason as an error: `exclusion` gives one, or the
+/// cluster from which this one was restored or recovered is found to be still running and the edge may belong to it.
 async fn until_unwelcome(group: &ControlGroup, peer: &Identity, level: Level, hello: &Hello) -> Result<()> {
     while !(group.displaces_old_voter() && may_be_of_old_cluster(group, hello)) {
         if let Some(why) = exclusion(group, peer, level) {
@@ -248,7 +251,9 @@ fn is_removed(group: &ControlGroup, peer: &Identity) -> bool {
         && !group.members().iter().any(|member| member.id == peer.node)
 }
 
-/// Whether this is a rehearsal or stands in for a voter of a running cluster, and the edge may be one of that cluster.
+/// Returns whether the edge may belong to the cluster from which this one was restored or recovered. That is assumed
+/// only if this cluster is a rehearsal (a trial restore), or this node has the address of a voter of the old cluster
+/// while that cluster is still running.
 fn may_be_of_old_cluster(group: &ControlGroup, hello: &Hello) -> bool {
     let state = group.tables().restoration();
     let Some(state) = state.filter(|state| state.is_rehearsal() || group.displaces_old_voter()) else {

@@ -1,5 +1,5 @@
-//! Keeps a message from an edge below level 9 if its frame might exceed what that edge can read. The edge would close the
-//! link, and be sent the same frame on the next.
+//! Withholds a message from an edge below level 9 if its frame might exceed what that edge can read. The edge would
+//! close the link, and be sent the same frame on the next link.
 //!
 //! Such an edge treats a withheld push as purged and reports nothing, so the push stays pending for its terminals.
 //! Inbox replies also omit a wake service that the edge cannot decode.
@@ -17,7 +17,8 @@ const OLD_PAYLOAD_LEN_MAX: usize = FRAME_LEN_MAX / 2;
 // An older edge receives whatever an older edge can publish.
 const _: () = assert!(2 * MQTT_PACKET_LEN_DEFAULT <= OLD_PAYLOAD_LEN_MAX);
 
-/// Screens the frames of one link. Each method returns what the edge may be sent of a frame.
+/// Filters the frames that are sent on one link. Each method removes from a frame what the edge cannot read, or returns
+/// `None` to withhold the whole frame.
 #[derive(Debug)]
 pub(super) struct Screen {
     edge: NodeId,

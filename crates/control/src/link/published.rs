@@ -1,5 +1,6 @@
-//! Reads the messages that terminals publish. An edge sends them on two streams. Those of the transient stream are
-//! relayed here, and the publish stream waits for them at each fence, which keeps each publisher's messages in order.
+//! Reads the messages that terminals publish, which an edge sends on two streams. Messages on the transient stream are
+//! relayed here. At a `PublishBody::Fence`, reading of the publish stream pauses until the transient messages sent
+//! before it are relayed, which keeps each publisher's messages in order.
 
 use anyhow::{Context as _, Result, bail};
 use cluster_proto::{
@@ -17,10 +18,11 @@ use crate::{
     leader::{Event, LinkId, LinkRelay},
 };
 
-/// The messages that one link relays before the others get a turn.
+/// The most messages that one link relays before its task yields to other links.
 const RELAYED_PER_TURN: usize = 128;
 
-/// `relayed` counts the messages that are queued for their edges or for the leader.
+/// Relays the messages of an edge's transient stream until the link ends. `relayed` counts the messages that have been
+/// queued for their destination edges or for the leader.
 pub(super) async fn relay(
     (edge, link, level): (NodeId, LinkId, Level),
     mut transients: Source<Transient>,

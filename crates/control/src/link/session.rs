@@ -1,7 +1,7 @@
 //! Reads a link's session stream. Inbox requests are served by tasks of their own, and all others go to the actor.
 //!
-//! Requests that write to the log wait while the log has enough of them. The others overtake them, as they already may at
-//! the edge, and no write overtakes one of those.
+//! Requests that write to the log wait in a queue while too many proposals are pending. Read requests may
+//! overtake them, as they already may at the edge, but a write never overtakes a read.
 
 use anyhow::{Result, bail};
 use cluster_proto::link::{
@@ -15,10 +15,11 @@ use crate::{
     leader::{Event, LinkId},
 };
 
-/// The writes of one link that may wait for the actor. When full, the stream is not read.
+/// The most write requests of one link that may wait for the actor. At this limit, the stream is not read.
 const WRITES_MAX: usize = 8 * 1024;
 
-/// `replies` is weak, because the actor closes a link by dropping its queues.
+/// Reads the session stream until it ends, and passes each request to the actor or to an inbox task. `replies` is weak,
+/// because the actor closes a link by dropping its queues.
 pub(super) async fn read(
     link: LinkId,
     from_edge: Source<SessionRequest>,
@@ -74,7 +75,7 @@ async fn sort(
             }
             continue;
         };
-        // The edge keeps to this bound, so one of the tasks has replied already.
+        // The edge never has more unanswered inbox requests than this, so one of the tasks has replied already.
         if serving.len() >= INBOX_REQUESTS_MAX {
             serving.join_next().await.transpose()?;
         }

@@ -68,7 +68,8 @@ impl Countdown {
 }
 
 impl Departure {
-    /// Creates the state of an edge for `places` connections, whose load balancers need `notice_ms` to see it unready.
+    /// Creates the state of an edge that takes at most `places` connections. `notice_ms` is how long load balancers
+    /// need to notice that the edge is no longer ready.
     pub fn new(places: u64, notice_ms: u64) -> Self {
         Self {
             intake: Intake { places, ..Intake::OPEN },
@@ -84,7 +85,7 @@ impl Departure {
         }
     }
 
-    /// Returns whether the edge accepts terminals. Only [`Self::poll`] updates the field `refuses`.
+    /// Returns the edge's report of whether it accepts terminals. Its field `refuses` is as of the last [`Self::poll`].
     pub fn intake(&self) -> Intake {
         self.intake
     }

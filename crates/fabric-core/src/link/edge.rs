@@ -35,10 +35,12 @@ use super::{
 };
 use crate::era::Era;
 
-/// A control node responds to `Hello` from memory, so one that takes longer is paused or overloaded.
+/// The time limit for the response to `Hello`. A control node responds from memory, so one that takes longer is paused
+/// or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
-/// A full edge's resume takes some megabytes, and the leader may wait for the first commit of its term. Each heartbeat
-/// response restarts this timeout, because the leader is then restoring this edge or others.
+/// The time limit for the leader to confirm a resume. A full edge's resume takes some megabytes, and the leader may
+/// wait for the first commit of its term. Each heartbeat response restarts this timeout, because the leader is then
+/// restoring this edge or others.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
 /// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader steps down
 /// well within this time. Afterwards, an earlier term belongs to a cluster that has replaced the edge's.
@@ -96,7 +98,8 @@ pub struct EdgeLink {
     is_first_life: bool,
     /// The address of the current link or connection attempt.
     dialled: String,
-    /// The level of this link. An earlier leader may have numbered a share's assignments even if this one does not.
+    /// The level that was negotiated for this link. It may be lower than that of an earlier link, whose leader may have
+    /// numbered a share's assignments although this one does not.
     level: Level,
     lease: Lease,
     /// When `Hello` was sent. With the time in `Welcome`, this gives the first estimate of the leader's clock.
@@ -217,7 +220,8 @@ impl EdgeLink {
         self.stats = stats;
     }
 
-    /// Returns whether no publish, receipt or kept request waits for a response.
+    /// Returns whether no publish, receipt or session request waits for a response. Requests that a new link would not
+    /// resend, such as `Pull`, do not count.
     pub fn is_idle(&self) -> bool {
         self.publishes.is_empty() && self.outbox.is_empty() && self.requests.is_empty()
     }
@@ -436,19 +440,21 @@ impl EdgeLink {
         self.outbox.add_step(step)
     }
 
-    /// Returns credit for acknowledged pushes of shares. Credit that is lost with a link returns with the receipts.
+    /// Tells the leader which pushes the members of shares have acknowledged, so that it can send them more. If this is
+    /// lost with a link, the commit of the receipts frees the same room.
     pub fn credit(&mut self, credits: Vec<Credit>) {
         if self.is_live() {
             self.control(EdgeControl::Credits(credits));
         }
     }
 
-    /// Sends the receipts so far at the next flush, without collecting more.
+    /// Makes the next flush send the receipts added so far, without waiting to collect more.
     pub fn hurry_receipts(&mut self) {
         self.outbox.hurry();
     }
 
-    /// Hurries the receipts so far. Returns the sequence number that [`EdgeOutput::Recorded`] reaches at their commit.
+    /// Makes the next flush send the receipts added so far. Returns the sequence number that [`EdgeOutput::Recorded`]
+    /// reaches at their commit.
     pub fn await_receipts(&mut self) -> u64 {
         let seq = self.outbox.covering_seq();
         match self.outbox.is_empty() {
@@ -477,7 +483,8 @@ impl EdgeLink {
     }
 
     /// Queues a session request, fills in its `seq` if it has one, and returns its number. Returns `None` if too many
-    /// requests wait, or if the link is not live and the request is of a kind that is not kept, such as `Pull`.
+    /// requests wait, or if the link is not live and the request is of a kind that a new link does not resend, such as
+    /// `Pull`.
     pub fn request(&mut self, body: SessionRequestBody) -> Option<u64> {
         if !is_kept(&body) {
             let request = self.is_live().then(|| self.requests.pass(body))?;
@@ -546,7 +553,8 @@ impl EdgeLink {
             return self.hang_up(now_ms);
         }
         self.term = (welcome.term, now_ms);
-        // The sessions may depend on lost entries. Below level 8, even the ids of lost pushes are reused.
+        // A new era means a restore or an accepted loss of data, and this edge's sessions may depend on the lost log
+        // entries. Below level 8, even the ids of lost pushes are reused.
         if std::mem::replace(&mut self.was_welcomed, true) && Era::of(welcome.term) != Era::of(term) {
             return self.refused(
                 now_ms,

@@ -21,11 +21,12 @@ use crate::subscriptions::{FilterTree, filter::is_wildcard};
 #[derive(Debug, Default)]
 pub struct EdgeFilters {
     apps: BTreeMap<AppId, AppFilters>,
-    /// The sums of the apps' counts.
+    /// The sum of `AppFilters::counts` over all apps.
     counts: PerUse<usize>,
-    /// An edge without filters has no report.
+    /// The filters that each edge has reported. An edge without filters has no entry.
     reports: BTreeMap<NodeId, Report>,
-    /// The edge of each of those reports. A filter of any other report is ignored.
+    /// The edge of each report in `reports`. Lookups ignore filters with any other report number, which wait for the
+    /// sweep.
     edges: BTreeMap<ReportNo, NodeId>,
     last_report: ReportNo,
     forgotten: VecDeque<(ReportNo, AppId, btree_set::IntoIter<Filter>)>,
@@ -35,8 +36,8 @@ pub struct EdgeFilters {
 /// Numbers the reports. An edge that is forgotten and reports again gets a new number.
 type ReportNo = u32;
 
-/// Stands for a filter's text, which would take most of the memory. The hash has a secret key, so clients cannot make
-/// filters collide.
+/// A hash that is stored in place of a filter's text, which would take most of the memory. The hash has a secret key,
+/// so clients cannot make filters collide.
 type FilterHash = NonZeroU64;
 
 /// The filters that one edge has reported.
@@ -54,10 +55,12 @@ enum Filter {
 
 #[derive(Debug, Default)]
 struct AppFilters {
-    /// Not a hash map, whose growth would stall the leader once it has millions of entries.
+    /// The uses that each report has for each filter. This is not a hash map, whose growth would stall the leader once
+    /// it has millions of entries.
     uses: BTreeMap<(FilterHash, ReportNo), PerUse<bool>>,
     wildcards: FilterTree<FilterHash>,
-    /// How many entries have each use. Most apps have no best-effort filters, and their pushes need no lookup.
+    /// How many entries of `uses` have each `FilterUse`. Most apps have no best-effort filters, and their pushes need
+    /// no lookup.
     counts: PerUse<usize>,
 }
 
@@ -100,7 +103,8 @@ impl<T> IndexMut<FilterUse> for PerUse<T> {
 impl EdgeFilters {
     /// Applies a change of filters that `edge` has reported.
     pub fn update(&mut self, edge: NodeId, delta: FilterDelta) {
-        // So edges that keep resuming cannot add filters faster than their old ones are swept.
+        // Sweeping as many filters as are added ensures that edges that keep resuming cannot add filters faster than
+        // their old ones are freed.
         self.sweep(delta.added.len());
         for (app, filter, used_for) in delta.removed {
             self.remove(edge, app, &filter, used_for);
@@ -205,7 +209,8 @@ impl EdgeFilters {
         }
     }
 
-    /// Returns whether these were the report's last uses of the filter.
+    /// Removes the `ended` uses of `filter` from report `no`. Returns whether they were that report's last uses of the
+    /// filter.
     fn end_uses(&mut self, app: AppId, no: ReportNo, filter: &Filter, ended: &[FilterUse]) -> bool {
         let hash = match filter {
             Filter::Exact(hash) => *hash,

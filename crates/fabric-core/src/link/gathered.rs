@@ -20,9 +20,10 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// For connections, renewed every second.
+    /// The bounds for records of connections, whose buffer is renewed every second.
     pub const CONNECTIONS: Self = Self { total: 100_000, reserve: 256, rate: usize::MAX };
-    /// For refusals, renewed every second. Anybody can cause them.
+    /// The bounds for records of refused connections, whose buffer is renewed every second. They are low, because
+    /// anybody can cause a refusal.
     pub const REFUSALS: Self = Self { total: 10_000, reserve: 16, rate: 100 };
 }
 
@@ -84,7 +85,7 @@ impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
         own.records.remove_entry(&key).map(|(key, record)| (app, key, record))
     }
 
-    /// Lets every app add at its rate again, and frees the memory of those without records.
+    /// Starts a new period for `Bounds::rate`, and frees the memory of apps without records.
     pub fn renew(&mut self) {
         self.apps.retain(|_, own| {
             own.added = 0;

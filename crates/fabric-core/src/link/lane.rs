@@ -3,8 +3,9 @@
 
 use std::collections::VecDeque;
 
-/// How many refused numbers of a lane the tables remember. An edge sends no publish further ahead of its oldest unanswered
-/// one, because on a new link it would take a forgotten refusal for a success. Apply depends on this.
+/// How many refused sequence numbers of a lane the tables remember. An edge sends no publish further than this ahead of
+/// its oldest unanswered one, because on a new link it would take a forgotten refusal for a success. Apply depends on
+/// this.
 pub const REFUSALS_REMEMBERED: usize = 1_024;
 /// The most `Bind` requests and subscription changes that an edge keeps unanswered. From level 9, the tables remember
 /// refusals for this many of the `Session` lane's latest sequence numbers. Apply depends on this.
@@ -49,7 +50,8 @@ impl<T> Lane<T> {
         self.next_unsent_within(u64::MAX)
     }
 
-    /// Like [`Self::next_unsent`], among the `window` numbers from the oldest unanswered one.
+    /// Like [`Self::next_unsent`], but considers only the first `window` numbers, counted from the oldest unanswered
+    /// command.
     pub fn next_unsent_within(&mut self, window: u64) -> Option<&T> {
         self.sent = self.sent.max(self.first - 1);
         while self.sent < self.last_seq() && self.in_flight() < window {

@@ -16,8 +16,8 @@
 //! - [`shares`]: which member of a shared subscription gets which push.
 //! - [`pace`]: how many terminals a drain may move, and to which edges.
 //!
-//! On both sides, [`gathered`] buffers records of connections until they are forwarded, and [`unanswered`] holds
-//! what waits for a numbered request.
+//! On both sides, [`gathered`] buffers records of connections until they are forwarded, and [`unanswered`] stores a
+//! value for each numbered request until its response arrives.
 
 pub mod backoff;
 pub mod departure;

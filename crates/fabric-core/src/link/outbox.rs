@@ -21,7 +21,8 @@ const GATHER: u64 = 10;
 /// The maximum time that receipts are collected for a batch. They are sent at once if a connection begins, ends or
 /// waits for them.
 const GATHER_MS_MAX: u64 = 250;
-/// The time that receipts are collected for while the leader's waiting hides how long a commit takes.
+/// The time that receipts are collected for when the duration of a commit cannot be measured, because the leader may
+/// have delayed the batch on purpose (`Receipts::may_wait`).
 const GATHER_MS_LIGHT: u64 = 30;
 /// A batch with this many receipts of shares is sent at once, because their pushes still fill the shares' backlogs.
 const SHARE_RECEIPTS_MAX: usize = 512;
@@ -42,7 +43,7 @@ type Terminals = SmallVec<TerminalNo, 4>;
 /// terminals' windows bound those. Without a leader, no new deliveries arrive.
 #[derive(Clone, Debug)]
 pub struct Outbox {
-    /// The outcomes of each push, in ascending order.
+    /// The receipts of the open batch, which is still being collected: for each push, its outcomes in ascending order.
     open: PushMap<SmallVec<(Outcome, Terminals), 1>>,
     open_steps: Vec<ExchangeStep>,
     open_len: usize,
@@ -53,7 +54,7 @@ pub struct Outbox {
     gather_ms: u64,
     /// When the open batch is due. It is closed earlier if it is full.
     due_ms: EdgeMs,
-    /// The last batch whose commit is awaited.
+    /// The sequence number of the last batch for whose commit a request, connection or exchange waits.
     awaited: u64,
     /// The last result of [`Outbox::take_awaited`] on this link.
     announced: u64,
@@ -101,8 +102,9 @@ impl Outbox {
         }
     }
 
-    /// Adds a step, and returns the sequence number of its batch. The steps that begin the copies of one push stay in
-    /// one batch, because a resumed session could not distinguish a missing one from a finished one.
+    /// Adds a step of a QoS 2 exchange, and returns the sequence number of its batch. The steps that begin the copies
+    /// of one push stay in one batch, because a resumed session could not distinguish an exchange that was never
+    /// recorded from a finished one.
     pub fn add_step(&mut self, step: ExchangeStep) -> u64 {
         let is_copy = |last: &ExchangeStep| {
             let (last, step) = (last.without_identifier(), step.without_identifier());
@@ -132,7 +134,8 @@ impl Outbox {
         }
     }
 
-    /// Returns the last awaited batch, once, if the leader might otherwise let it or an earlier one wait.
+    /// Returns the sequence number to send in `AwaitReceipts`: that of the last awaited batch, if the leader might
+    /// otherwise delay the commit of that batch or an earlier one. Each number is returned once per link.
     pub fn take_awaited(&mut self) -> Option<u64> {
         let unannounced = self.announced + 1..=self.awaited;
         self.closed.iter().find(|batch| unannounced.contains(&batch.seq) && batch.may_wait())?;
@@ -169,7 +172,8 @@ impl Outbox {
     pub fn committed(&mut self, now_ms: EdgeMs, seq: u64) {
         self.closed.answer_upto(seq);
         if let Some((_, sent_ms, wait_ms)) = self.timed.take_if(|(timed, ..)| *timed <= seq) {
-            // The commit itself took between these two times, so the previous estimate moves only into that range.
+            // The leader may have delayed the batch by up to `wait_ms`, so the commit itself took between `shortest`
+            // and `longest`. The previous estimate is only clamped to that range.
             let longest = now_ms.ms_since(sent_ms);
             let shortest = longest.saturating_sub(wait_ms);
             let gather_ms = self.gather_ms.max(GATHER_MS_LIGHT).clamp(GATHER * shortest, GATHER * longest);
@@ -185,7 +189,8 @@ impl Outbox {
         self.announced = 0;
     }
 
-    /// Rewrites the returned pushes for a leader that does not understand the numbers of assignments.
+    /// Removes the assignment numbers from the receipts that return a share's push, for a leader that does not
+    /// understand them.
     pub fn forget_assignments(&mut self) {
         self.close_batch();
         for receipt in self.closed.iter_mut().flat_map(|batch| &mut batch.items) {
@@ -193,7 +198,7 @@ impl Outbox {
         }
     }
 
-    /// Removes the receipts that a leader below level 9 does not understand.
+    /// Removes the `Outcome::Unacknowledged` receipts, which a leader below level 9 does not understand.
     pub fn forget_unacknowledged(&mut self) {
         self.close_batch();
         for batch in self.closed.iter_mut() {
@@ -221,8 +226,9 @@ impl Outbox {
         self.closed.len() + usize::from(self.has_open())
     }
 
-    /// Returns the terminals with uncommitted receipts, per push. The leader must treat these pushes as in flight. A
-    /// returned push is left out: the leader assigns it again, and then ignores the receipt by its number.
+    /// Returns the terminals with uncommitted receipts, per push. The leader must treat these pushes as in flight.
+    /// `Outcome::Returned` is left out: the leader assigns such a push again, and then ignores the receipt because of
+    /// its outdated assignment number.
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();
         let open = self.open_receipts();

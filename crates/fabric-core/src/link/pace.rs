@@ -12,9 +12,10 @@ use cluster_proto::drain::AT_ONCE;
 
 /// The target for how long a reconnecting terminal waits for an edge.
 const WAIT_MS: u64 = 1_000;
-/// The number of terminals that are disconnected first. This many may always be between edges.
+/// The number of terminals that are disconnected in the first round. This many may always be between edges.
 pub const FIRST: u64 = 100;
-/// The arrivals per round from which the edges count as busy with moved terminals. Fewer are ordinary reconnects.
+/// The number of arrivals per round at or above which the edges count as busy with moved terminals. Fewer arrivals are
+/// taken for ordinary reconnects.
 const BUSY_FROM: u64 = 20;
 /// The longest reconnect pause that is measured. A longer one counts as 0.
 const PAUSE_MS_MAX: u64 = 10_000;
@@ -37,7 +38,8 @@ pub struct Pace {
 enum Pause {
     #[default]
     Unknown,
-    /// Started by the first disconnects. Ends when half of that many terminals have arrived; `awaited` counts down.
+    /// The pause is being measured from the first round of disconnects, until half as many terminals have arrived as
+    /// that round disconnected. `awaited` is the number still missing.
     Measuring {
         since_ms: u64,
         awaited: u64,
@@ -154,7 +156,7 @@ pub fn excess(loads: &[Load]) -> Vec<u64> {
         .collect()
 }
 
-/// Returns the lowest level up to `highest` for which `is_enough` holds, or `highest` if there is none.
+/// Returns the lowest number up to `highest` for which `is_enough` holds, or `highest` if there is none.
 fn lowest(mut highest: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
     let mut level = 0;
     while level < highest {

@@ -37,9 +37,9 @@ const PAGE_LEN: usize = 1 << 12;
 /// The most pages that one call of [`Presence::temporary_from`] or [`Presence::of_app`] reads.
 const PAGES_SEARCHED_MAX: usize = 32;
 
-/// The pages that one call of [`Presence::sweep`] reads.
+/// The most pages that one call of [`Presence::sweep`] reads.
 const PAGES_SWEPT_MAX: usize = 8;
-/// The clients without a number that one call of [`Presence::sweep`] reads.
+/// The most clients without a number that one call of [`Presence::sweep`] reads.
 const NAMED_SWEPT_MAX: usize = 8_192;
 
 type Name = (AppId, TerminalId);
@@ -69,7 +69,8 @@ struct AtEdge {
 /// The bindings of all connected clients.
 #[derive(Debug, Default)]
 pub struct Presence {
-    /// By the upper bits of the number; a page exists while it holds an entry.
+    /// The bindings of terminals with a number, keyed by that number divided by `PAGE_LEN`. A page exists while it
+    /// holds an entry.
     pages: BTreeMap<u32, Page>,
     named: BTreeMap<Name, Entry>,
     /// The number of bindings of each app that has any.
@@ -77,7 +78,7 @@ pub struct Presence {
     /// The edges that have bindings.
     by_edge: BTreeMap<NodeId, AtEdge>,
     last_generation: u64,
-    /// The void generations, with the number of their entries that are still stored.
+    /// The generations whose bindings have ended, each with the number of its entries that are still stored.
     void: BTreeMap<u64, u64>,
     /// Where the sweep continues.
     next_page: u32,
@@ -100,8 +101,8 @@ impl Presence {
         self.by_edge.get(&edge).map_or(0, |at| at.counts.values().sum())
     }
 
-    /// Returns up to `limit` bindings of an app, from a bounded number of pages. It may return none although the app has
-    /// some, until [`Self::sweep`] has freed the app's ended bindings.
+    /// Returns up to `limit` bindings of an app, from a bounded number of pages. It may return none although the app
+    /// has some, until [`Self::sweep`] has freed the app's ended bindings.
     pub fn of_app(&self, app: AppId, limit: usize) -> Vec<(Who, Binding)> {
         let named = self.named_from(app, None).map(|(id, binding)| (Who::Named(app, id.clone()), *binding));
         let pages = self.pages.iter().filter(|(_, page)| page.used.contains_key(&app));
@@ -138,8 +139,8 @@ impl Presence {
         own.filter_map(|((_, id), entry)| Some((id, self.valid(entry)?)))
     }
 
-    /// Returns the clients of an app with a temporary number from `from` on, and the number to continue at. All apps
-    /// share these numbers, so one call searches only some pages.
+    /// Returns up to `limit` clients of an app whose temporary number is at least `from`, and the number at which to
+    /// continue. All apps share these numbers, so one call searches only some pages.
     pub fn temporary_from(
         &self,
         app: AppId,
@@ -226,7 +227,9 @@ impl Presence {
         })
     }
 
-    /// Moves the binding of a client that has just been given a temporary number.
+    /// Moves the binding of a client from its id to the temporary number `no`, which it has just been given. Returns
+    /// `false` if the client has no binding, or if `no` has one with a higher epoch, in which case the client's is
+    /// dropped.
     pub fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let Some(entry) = self.named.remove(&(app, terminal.clone())) else { return false };
         let is_moved =
@@ -238,7 +241,8 @@ impl Presence {
         is_moved
     }
 
-    /// Separates the present bindings of an edge from those that follow. They stay valid until [`Self::end_earlier`].
+    /// Starts a new generation for the edge's future bindings. Its existing bindings stay valid until
+    /// [`Self::end_earlier`].
     pub fn begin_generation(&mut self, edge: NodeId) {
         if let Some(at) = self.by_edge.get_mut(&edge) {
             self.last_generation += 1;
@@ -307,7 +311,7 @@ impl Presence {
         assert_eq!(self.stored_len() as u64, counted, "the count of stored bindings");
     }
 
-    /// Stores an entry that is counted already.
+    /// Stores an entry that `by_app` and `by_edge` already count, and subtracts any replaced entry from the counts.
     fn store(&mut self, who: Who, entry: Entry) {
         let replaced = match who {
             Who::Numbered(no) => {
@@ -357,7 +361,7 @@ impl Page {
     }
 }
 
-/// Removes a count that reaches 0.
+/// Subtracts `amount` from the count of `key`, and removes the count if it reaches 0.
 fn subtract<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, amount: u64) {
     if let Some(count) = counts.get_mut(&key) {
         *count -= amount;

@@ -6,20 +6,20 @@ use cluster_proto::PushId;
 
 const PAGE_LEN: u64 = u64::BITS as u64;
 
-/// Values by push id. The ids in flight are mostly consecutive, so they are kept in pages of 64. That makes the tree small
-/// enough for the processor's cache, and neighbouring pushes are neighbours in memory.
+/// Values by push id. The ids in flight are mostly consecutive, so they are kept in pages of 64. That makes the tree
+/// small enough for the processor's cache, and neighbouring pushes are neighbours in memory.
 #[derive(Clone, Debug)]
 pub struct PushMap<T> {
     pages: BTreeMap<u64, Page<T>>,
     len: usize,
 }
 
-/// Never empty.
+/// The values of up to 64 consecutive push ids. A page is never empty.
 #[derive(Clone, Debug)]
 struct Page<T> {
     /// A bit for each id that has a value.
     present: u64,
-    /// In the order of their ids.
+    /// The values, in the order of their ids.
     values: VecDeque<T>,
 }
 
@@ -65,7 +65,7 @@ impl<T> PushMap<T> {
         &mut page.values[at]
     }
 
-    /// Lets `is_done` change the value of a push. If that returns `true`, removes and returns the value.
+    /// Calls `is_done`, which may change the value of `push`. If it returns `true`, removes and returns the value.
     pub fn remove_if(&mut self, push: PushId, is_done: impl FnOnce(&mut T) -> bool) -> Option<T> {
         let Entry::Occupied(mut entry) = self.pages.entry(push.0 / PAGE_LEN) else { return None };
         let page = entry.get_mut();
@@ -75,7 +75,7 @@ impl<T> PushMap<T> {
         let value = page.values.remove(at);
         match page.values.len() {
             0 => drop(entry.remove()),
-            // A push that stays for long must not keep the room of its neighbours.
+            // A push that stays for long must not keep the capacity of a whole page allocated.
             len if page.values.capacity() >= 16 * len => page.values.shrink_to_fit(),
             _ => {}
         }
@@ -93,7 +93,7 @@ impl<T> PushMap<T> {
 }
 
 impl<T> Page<T> {
-    /// Most pages become full, so the room grows fourfold.
+    /// Inserts `value` at index `at`. Most pages become full, so the capacity grows fourfold.
     fn insert(&mut self, at: usize, value: T) {
         let len = self.values.len();
         if len == self.values.capacity() {
@@ -102,7 +102,7 @@ impl<T> Page<T> {
         if at == len { self.values.push_back(value) } else { self.values.insert(at, value) }
     }
 
-    /// Like [`slice::binary_search`].
+    /// Returns the index of `push` in `values`, or the index at which to insert it, like [`slice::binary_search`].
     fn search(&self, push: PushId) -> Result<usize, usize> {
         let at = (self.present & (bit(push) - 1)).count_ones() as usize;
         if self.present & bit(push) != 0 { Ok(at) } else { Err(at) }

@@ -7,9 +7,9 @@ use cluster_proto::{
     link::{BindingReport, EdgeControl, FilterDelta, HeldForShare},
 };
 
-/// Items per frame: far below the largest frame for names of full length.
+/// The most items per frame. Even with names of full length, such a frame is far below the size limit.
 const FRAME_ITEMS_MAX: usize = 1_000;
-/// Bytes of bitmaps per frame.
+/// The size of terminal sets, in bytes, at which a frame is full.
 const RESUME_SETS_LEN_MAX: usize = 1024 * 1024;
 
 /// Returns the frames of a whole Resume, in order.
@@ -33,7 +33,7 @@ pub(super) fn resume(
         .collect()
 }
 
-/// Returns a delta in parts that fit a frame.
+/// Splits a change of filters into parts that each fit a frame, removals first.
 pub(super) fn filters(FilterDelta { added, removed }: FilterDelta) -> impl Iterator<Item = FilterDelta> {
     let removed = chunks(removed).map(|removed| FilterDelta { added: Vec::new(), removed });
     removed.chain(chunks(added).map(|added| FilterDelta { added, removed: Vec::new() }))

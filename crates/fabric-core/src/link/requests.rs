@@ -14,10 +14,10 @@ use cluster_proto::{
 /// The most subscriptions that are buffered ahead of a `Bound` (I10). A leader sends fewer: the `Bound` has the rest.
 pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(Level::NEWEST);
 
-/// While this many requests are unanswered, further ones are collected and sent together. Each packet and each log entry
-/// has a fixed cost at the leader.
+/// While this many requests are unanswered, further ones are collected and sent together. Each packet and each log
+/// entry has a fixed cost at the leader.
 const BUSY_FROM: usize = 16;
-/// The most requests that are collected.
+/// The number of collected requests at which they are sent without waiting for more.
 const BATCH_MAX: u64 = 256;
 
 /// The error for a reply whose parts hold more subscriptions than a session can have.
@@ -115,7 +115,8 @@ impl Requests {
         Ok(Some(body))
     }
 
-    /// Returns the end of a refused Bind that asks for a session, because an earlier attempt may have opened it.
+    /// Returns the `Unbind` to send after the refusal of `request`, if that is a `Bind` with a persistent session or a
+    /// will. An earlier attempt of the same `Bind` may have opened the session.
     pub fn end_of_refused(&self, request: u64) -> Option<Unbind> {
         let bind = self.kept.get(&request)?.bind()?;
         (bind.session_expiry_s > 0 || bind.will.is_some()).then(|| end_of(bind))
@@ -127,12 +128,14 @@ impl Requests {
         self.kept.remove(&request).is_some() || self.heard.remove(&request)
     }
 
-    /// Holds back the newest request, and all later kept ones, until the receipts up to `receipts_seq` are committed.
+    /// Holds back `request`, which must be the newest, and all later kept requests, until the receipts up to
+    /// `receipts_seq` are committed.
     pub fn hold(&mut self, request: u64, receipts_seq: u64) {
         self.held.push_back((request, receipts_seq));
     }
 
-    /// Returns whether there are unsent requests that should wait for more, because the leader is busy with earlier ones.
+    /// Returns whether there are unsent requests that should wait for more, because the leader is busy with earlier
+    /// ones.
     pub fn is_collecting(&self) -> bool {
         let last = self.kept.last_key_value().map_or(0, |(last, _)| *last);
         (1..BATCH_MAX).contains(&last.saturating_sub(self.on_link_upto))
@@ -174,8 +177,9 @@ impl Requests {
         }
     }
 
-    /// Replaces an abandoned `Bind` that was sent with an `Unbind`. Resending it could take over a newer connection of
-    /// the terminal. But it may have attached the session to its own connection; if not, the `Unbind` has no effect.
+    /// Replaces an abandoned `Bind` that was already sent with an `Unbind`. Resending the `Bind` could take over a
+    /// newer connection of the terminal. Dropping it is not enough, because it may have attached the session to its own
+    /// connection; if it has not, the `Unbind` has no effect.
     fn end_instead(&mut self, request: u64) {
         if let Some(body) = self.kept.get_mut(&request)
             && let Some(bind) = body.bind()

@@ -18,8 +18,8 @@
 //! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
 //! Memory is bounded (I10). A member's window limits what it holds across all its shares, in addition to the
-//! pushes that its session resumes, and every returned push was held before. Pushes for which no member has room stay in
-//! the tables.
+//! pushes that its session resumes, and every returned push was held before. Pushes for which no member has room stay
+//! in the tables.
 
 mod window;
 
@@ -46,10 +46,10 @@ pub struct ShareTurns {
     ready: BTreeSet<TerminalNo>,
     /// Members that did not write a push, and are skipped until their next receipt or [`ShareTurns::unpause`].
     paused: BTreeSet<TerminalNo>,
-    /// Members whose window may shrink, or that hold more than it allows.
+    /// The members that `end_period` must visit: their window may shrink, or they hold more than it allows.
     busy: BTreeSet<TerminalNo>,
-    /// Pushes up to this id are not given yet, because an edge that has not resumed may hold them. Later pushes overtake
-    /// them, which shared subscriptions allow ([MQTT-4.6.0-6]).
+    /// Pushes up to this id are not given yet, because an edge that has not resumed may hold them. Later pushes
+    /// overtake them, which shared subscriptions allow ([MQTT-4.6.0-6]).
     unreported: PushId,
 }
 
@@ -78,7 +78,8 @@ struct HeldPush {
     begun: bool,
     /// Whether a member may have received the push before.
     dup: bool,
-    /// Only a receipt with this number returns the push. Any other that says "not written" is about an earlier assignment.
+    /// The number of this assignment. Only a receipt with this number returns the push; any other receipt that says
+    /// "not written" is about an earlier assignment.
     assignment: Option<Assignment>,
     place: Place,
 }
@@ -182,8 +183,8 @@ impl ShareTurns {
         }
     }
 
-    /// Adds a connected member to `share`, and returns whether it is the first. The caller must then claim the pushes that
-    /// absent members have begun.
+    /// Adds a connected member to `share`, and returns whether it is the first. If so, the caller must call `claim` for
+    /// the QoS 2 deliveries that disconnected members have begun.
     pub fn join(&mut self, share: TerminalNo, member: TerminalNo, granted: Qos) -> bool {
         let is_first = !self.is_online(share);
         self.share_mut(share).members.insert(member, granted);
@@ -283,7 +284,8 @@ impl ShareTurns {
         m.held.iter().filter(is_meant).copied().collect()
     }
 
-    /// Lets the share itself hold a push in place of its member, whose number a new connection needs.
+    /// Records the share itself as the holder of `push`, instead of the member. No member is then given the push while
+    /// its outcome is unknown, and a new connection can use the member's number.
     pub fn hold_in_place(&mut self, share: TerminalNo, push: PushId) {
         if let Some(held) = self.unhold(share, push) {
             self.hold(share, push, HeldPush { member: share, place: Place::Taken, ..held });
@@ -382,7 +384,7 @@ impl ShareTurns {
         Some(Given { member, granted, dup })
     }
 
-    /// Notes that a member was given a message of which its edge should not queue many.
+    /// Shrinks the window of a member that was given a large message, so that its edge does not queue many of them.
     pub fn gave_large(&mut self, member: TerminalNo) {
         if let Some(m) = self.members.get_mut(&member) {
             m.window.limit_pace();
@@ -441,7 +443,7 @@ impl ShareTurns {
         Some(self.shares.get(&share)?.held.get(&push)?.member)
     }
 
-    /// Sets which receipt returns a push that is held.
+    /// Sets the assignment number of a held push. Only a receipt with that number returns the push.
     pub fn set_assignment(&mut self, share: TerminalNo, push: PushId, assignment: Option<Assignment>) {
         if let Some(held) = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push)) {
             held.assignment = assignment;
@@ -489,7 +491,8 @@ impl ShareTurns {
         }
     }
 
-    /// Frees the places of pushes that a member has acknowledged. It holds them until their receipts are committed.
+    /// Stops counting the pushes that a member has acknowledged against its window. The member holds them until their
+    /// receipts are committed.
     pub fn credit(&mut self, credit: &Credit) {
         let Some(m) = self.members.get_mut(&credit.member) else { return };
         for (push, share) in &credit.pushes {
@@ -500,14 +503,16 @@ impl ShareTurns {
                 m.freed += 1;
             }
         }
-        // The commit of a receipt may overtake its credit, which still shows the member's pace.
+        // All pushes count towards the member's rate of acknowledgements, even those whose receipt was committed before
+        // this credit arrived.
         m.window.acknowledged(credit.pushes.len(), credit.receive_maximum);
         self.busy.insert(credit.member);
         self.update_open(credit.member);
     }
 
-    /// Ends a period of the members' pace. Returns the pushes to reclaim: the newest of a member that has slowed down,
-    /// if another member has room. Each is returned once.
+    /// Ends the period over which the members' acknowledgements are counted to size their windows. Returns the pushes
+    /// to reclaim: the newest ones of each member that holds more than its window, if another member has room. Each
+    /// push is listed only once.
     pub fn end_period(&mut self) -> Vec<HeldForShare> {
         let mut reclaimed = Vec::new();
         for member in std::mem::take(&mut self.busy) {
@@ -588,7 +593,7 @@ impl ShareTurns {
             s.held.insert(push, held);
             let m = self.members.entry(held.member).or_default();
             m.held.insert((push, share));
-            // A new leader learns of a large window only from what the member holds.
+            // A new leader starts with small windows, so a member may already hold more than its window allows.
             if m.surplus() > 0 {
                 self.busy.insert(held.member);
             }

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// Values by request number. Neighbouring requests are neighbours in memory, which makes this several times cheaper than
-/// a hash map or a tree when thousands are under way.
+/// Values by request number. Neighbouring requests are neighbours in memory, which makes this several times cheaper
+/// than a hash map or a tree when thousands are under way.
 ///
 /// An answered request keeps its place until all earlier ones are answered, so every request must get an answer.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ pub trait MessageHandle: Clone + From<Message> {
     /// Returns the message.
     fn message(&self) -> &Message;
 
-    /// Returns whether the first user property is the push's metadata already. Only a session that
+    /// Returns whether the message already has the push's metadata as its first user property. Only a session that
     /// [wants metadata](super::Session::wants_metadata) may be given such a message.
     fn has_metadata(&self) -> bool {
         false
@@ -113,11 +113,12 @@ pub enum Action<M> {
     },
     /// A QoS 0 PUBLISH that needs a position in the log: have it committed and relayed, then call `handle_published`.
     RelayInOrder(Box<Incoming>),
-    /// A subscription is being committed: show QoS 0 messages that match it as [`super::Matching::Pending`].
+    /// A subscription to this filter is being committed: pass matching QoS 0 messages to the session with
+    /// [`super::Matching::Pending`].
     Subscribing(Box<str>),
     /// Ends one [`Self::Subscribing`] of this filter.
     SubscribingEnded(Box<str>),
-    /// Count this many queued messages without status as dropped.
+    /// Add this number to the count of dropped messages without status.
     Dropped(u32),
     /// Commit a step of an outbound QoS 2 exchange, then call `handle_recorded` if there is a request.
     Step {
@@ -221,7 +222,7 @@ pub struct Grant {
     pub no: Option<TerminalNo>,
     /// When the credential was issued, in seconds since the Unix epoch; 0 if the client is anonymous.
     pub credential_issued_at: u64,
-    /// The mark of the key that signed the credential; `None` if the client presented none.
+    /// The first four bytes of the public key that signed the credential; `None` if the client presented none.
     pub signed_by: Option<std::num::NonZeroU32>,
     /// When the connection must end.
     pub expires_at_ms: Option<EdgeMs>,
@@ -281,7 +282,7 @@ pub struct LoggedIn {
     pub step: u64,
     /// The user name, if the step has proven it.
     pub user: Option<Box<str>>,
-    /// The client id and user name from CONNECT, with which a renewal is checked.
+    /// The client id and user name from CONNECT, against which a re-authentication is checked.
     pub said: (Box<str>, Option<Box<str>>),
     /// The [`cluster_proto::login::UserRow::serial`], if the terminal logged in as a stored user.
     pub serial: Option<u64>,
@@ -354,7 +355,8 @@ pub struct Incoming {
     pub ttl_ms: Option<u64>,
     /// The packet id of a QoS 2 PUBLISH in a persistent session.
     pub exchange: Option<u16>,
-    /// The packet id of an earlier QoS 2 message without which this one must not be accepted.
+    /// The packet id of an earlier QoS 2 message that waits for its PUBREC. If that message is refused, this one must
+    /// be refused too.
     pub previous: Option<u16>,
     /// Whether a refusal closes the connection, so that its later messages must be refused too.
     pub is_chained: bool,
@@ -406,7 +408,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Creates one without an assignment.
+    /// Creates a `Shared` without an assignment number.
     pub fn new(share: TerminalNo, granted: Qos) -> Self {
         Self { share, granted, assignment: None }
     }

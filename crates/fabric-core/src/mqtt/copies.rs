@@ -3,10 +3,13 @@
 //! All copies enter the window together, even beyond its size. They are written as far as the Receive Maximum allows.
 //!
 //! The exchanges of all QoS 2 copies begin in one commit, and a copy gets its PUBREL only when all earlier copies are
-//! acknowledged. So one exchange stays open until the push has its receipt. Each is recorded with its identifier, and is
-//! resumed with that. QoS 1 has no such record after a lost edge, so all QoS 1 copies are repeated while the first QoS 2
-//! exchange is open. An exchange outlasts that of the last copy only if copies were abandoned; the push then stays sent.
-//! After a refusal, [`Step::MarkIncomplete`] makes the last exchange look like such a one.
+//! acknowledged. So one exchange stays open until the push has its receipt. Each exchange is recorded and resumed with
+//! its Subscription Identifier. QoS 1 copies have no such record after a lost edge, so all of them are resent if the
+//! first QoS 2 exchange is still open.
+//!
+//! If a resumed session has an open exchange but none for the last copy, copies were abandoned, and the push counts as
+//! sent instead of delivered. When the terminal refuses a copy, [`Step::MarkIncomplete`] removes the mark of the last
+//! copy from its exchange, which has the same effect.
 //!
 //! Below level 9 the identifiers are not recorded, and a resumed session gives the open exchanges to the last copies.
 
@@ -72,7 +75,8 @@ pub(super) fn wanted<M: MessageHandle>(
     if all.len() > COPIES_MAX {
         return Vec::new();
     }
-    // Clients count identifiers upwards, so a new subscription does not change which copies are the last.
+    // Higher identifiers sort first. Clients assign them in ascending order, so a new subscription does not change
+    // which copies are the last.
     all.sort_unstable_by_key(|it| (it.qos, Reverse(it.identifier)));
     // The subscription that gave the push its QoS may be gone, and the push still needs an acknowledgement.
     if let Some(last) = all.last_mut() {
@@ -81,7 +85,8 @@ pub(super) fn wanted<M: MessageHandle>(
     all
 }
 
-/// Like [`wanted`] for a resumed push. Returns `None` unless the QoS 2 exchanges in `begun` have recorded identifiers.
+/// Like [`wanted`] for a resumed push: returns a copy for each open QoS 2 exchange in `begun`, preceded by the QoS 1
+/// copies to resend. Returns `None` unless there are such exchanges and all have recorded identifiers.
 pub(super) fn recorded<M: MessageHandle>(
     subscriptions: &Subscriptions,
     no: Option<TerminalNo>,
@@ -110,7 +115,8 @@ pub(super) fn recorded<M: MessageHandle>(
     for copy in &mut open {
         copy.retain = all.iter().any(|it| it.identifier == copy.identifier && it.retain);
     }
-    // Once the first exchange has ended, the QoS 1 copies are acknowledged, and any other identifier may have had QoS 2.
+    // QoS 1 copies are resent only while the first exchange is open. Once it has ended they are acknowledged, and an
+    // identifier without an open exchange may already have had its copy with QoS 2.
     all.retain(|it| {
         is_first_open
             && it.qos == Qos::AtLeastOnce
@@ -120,7 +126,8 @@ pub(super) fn recorded<M: MessageHandle>(
     Some(all.into_iter().rev().chain(open).collect())
 }
 
-/// Sorts exchanges as their copies were written. Packet ids are given in ascending order, and may have wrapped around.
+/// Sorts exchanges into the order in which their copies were written: by QoS, then by packet id. Packet ids are
+/// assigned in ascending order but may have wrapped around, so they are compared relative to `near`.
 fn sort_exchanges(begun: &mut [InFlight], near: Option<u16>) {
     let near = near.unwrap_or_default();
     begun.sort_unstable_by_key(|entry| (entry.qos, entry.packet_id.wrapping_sub(near).cast_signed()));
@@ -138,7 +145,8 @@ fn merge_equal_identifiers(all: &mut Vec<Wanted>) {
     });
 }
 
-/// Puts the copies of a QoS 2 push into the window, and has their exchanges recorded. No copy is written before that commit.
+/// Puts the copies of a QoS 2 push into the window, and has their exchanges recorded. No copy is written before that
+/// commit.
 pub(super) fn begin<M>(
     window: &mut Window,
     waiting: &mut Waiting<M>,
@@ -162,8 +170,8 @@ pub(super) fn begin<M>(
     window.put_copies(&copies);
 }
 
-/// Returns the window's entries for the copies that are still to be written. The last copies take over the exchanges that
-/// the push has `begun`; those for which no copy is left remain there.
+/// Returns the window's entries for the copies that are still to be written. The last copies take over the push's open
+/// exchanges, which are removed from `begun`. Exchanges for which no copy is left remain in `begun`.
 pub(super) fn claim<M>(
     window: &mut Window,
     waiting: &Waiting<M>,
@@ -183,11 +191,12 @@ pub(super) fn claim<M>(
         let exchange = begun.pop_if(|entry| entry.qos == Qos::ExactlyOnce);
         let (qos, exchange) = match copy.qos {
             _ if exchange.is_some() => (Qos::ExactlyOnce, exchange),
-            // The terminal has this copy. A retained message was not split, so its order tells nothing.
+            // A resumed QoS 2 copy without an open exchange has been received. This does not hold for a retained
+            // message, which the earlier connection did not split.
             Qos::ExactlyOnce if resumed && !push.is_retained() => continue,
-            // The terminal may have this copy.
+            // The terminal may have received this QoS 0 copy already, so it is not repeated.
             Qos::AtMostOnce if waiting.queued.dup && waiting.qos != Qos::AtMostOnce => continue,
-            // A further QoS 2 exchange would not be in the commit of the others.
+            // The copy gets QoS 1, because a further QoS 2 exchange would not begin in the same commit as the others.
             Qos::AtLeastOnce | Qos::ExactlyOnce if waiting.packet_id.is_some() => {
                 (Qos::AtLeastOnce, begun.pop())
             }

@@ -19,14 +19,15 @@
 //!
 //! An urgent push is queued behind other urgent pushes and deliveries that have begun, and before the remaining
 //! ordinary pushes. A full queue takes [`URGENT_BEYOND_MAX`] more urgent pushes. Every urgent push arrives when it is
-//! dispatched, even while ordinary ones are behind. It is taken only if all earlier urgent pushes were, which is why
-//! pages bring those first.
+//! dispatched, even while the terminal still pulls ordinary ones. It is queued only if all earlier urgent pushes were,
+//! which is why pulled pages list urgent pushes first.
 //!
 //! While a QoS 0 message waits for a SUBACK, for retained messages or for room, later QoS 0 messages queue behind it
 //! and behind pushes.
 //!
-//! A push keeps a fetched [large message](cluster_proto::Message::is_large) only at the front of the queue. Further back it
-//! is *postponed*, and fetched again in its turn, so that a backlog of such messages does not fill the edge's memory.
+//! A push keeps a fetched [large message](cluster_proto::Message::is_large) only at the front of the queue. Further
+//! back it is *postponed*, and fetched again in its turn, so that a backlog of such messages does not fill the edge's
+//! memory.
 
 mod retained;
 
@@ -89,8 +90,8 @@ pub(super) enum Origin {
     Resumed,
     /// A retained message, with the identifier of its subscription.
     Retained(Option<u32>),
-    /// A retained message that stays behind a live value of its topic, and for which the next page does not wait. It has
-    /// the identifier of its subscription, or 0.
+    /// A retained message that is queued behind a live value of its topic. Unlike `Retained`, it does not delay the
+    /// request for the next page of retained messages. Holds the identifier of its subscription, or 0.
     Trailing(u32),
     /// A message without status that must not overtake the entries before it.
     Untracked {
@@ -108,8 +109,8 @@ impl<M> Waiting<M> {
         self.queued.message.is_some()
     }
 
-    /// Returns whether this is a message without status that waits for the response to a SUBSCRIBE. The counter of its
-    /// id is then that of its position; for other messages without status it is 0.
+    /// Returns whether this is a message without status that waits for the response to a SUBSCRIBE. Such a message
+    /// stores the counter of its `Order::position` in its id; for other messages without status that counter is 0.
     pub(super) fn is_early(&self) -> bool {
         matches!(self.origin, Origin::Untracked { .. }) && self.queued.head.id().counter() != 0
     }
@@ -145,7 +146,8 @@ impl<M> Waiting<M> {
     }
 }
 
-/// Entries that wait for a push to be pulled. Few sessions have any, so an idle one holds only a pointer.
+/// Entries that may be queued only after a push that is yet to be pulled, each with the id of that push. Few sessions
+/// have any, so an idle one holds only a pointer.
 type Following<M> = VecDeque<(PushId, Waiting<M>)>;
 
 /// The delivery queue, in-flight window and feed of one connection.
@@ -158,9 +160,9 @@ pub(super) struct Deliveries<M> {
     urgent_live: bool,
     pub(super) queue: LazyDeque<Waiting<M>>,
     pub(super) window: Window,
-    /// The resumed pushes beyond `after`. A page may repeat one that was acknowledged here until its receipt is
-    /// committed. Bounded by the previous connection's window. After [`Self::rewind`], the pushes that were in the
-    /// queue or the window at that time.
+    /// The pushes beyond `after` that this connection already has, and skips if they arrive again. A page may repeat
+    /// even an acknowledged push until its receipt is committed. These are the resumed pushes, bounded by the previous
+    /// connection's window, or after [`Self::rewind`] the pushes that were then in the queue or the window.
     resumed: LazyDeque<PushId>,
     /// The queued pushes whose large messages must be fetched again. Each keeps its message without payload and
     /// properties, so that retained messages can be ordered against it.
@@ -171,20 +173,23 @@ pub(super) struct Deliveries<M> {
     shared: u16,
     /// The number of queued retained messages, bounded by the size of a page.
     retained: u16,
-    /// The messages without status that follow a push which is yet to be pulled, sorted by that push.
+    /// The retained messages and messages without status that follow a push which is yet to be pulled, sorted by that
+    /// push.
     following: Option<Box<Following<M>>>,
     /// The bytes of [`Origin::Untracked`] messages in `queue` and `following`.
     untracked_len: u32,
     /// A lower bound on the pushes that the untracked messages follow.
     untracked_after: PushId,
-    /// Whether an untracked message has no position. Its publisher's next message would skip [`Self::holds_back`].
+    /// Whether a waiting message without status has no `Order` relative to pushes. Its publisher's next message would
+    /// not be checked by [`Self::holds_back`], and must be queued so that it does not overtake this one.
     has_unordered_untracked: bool,
     /// Whether a queued QoS 2 delivery may still need a packet id.
     pub(super) unbegun: bool,
 }
 
-/// A QoS 2 delivery that was begun in time may be written this long after its expiry. Otherwise a terminal whose backlog is
-/// as old as its time to live would get nothing, because each push would expire while its beginning is committed.
+/// A QoS 2 delivery that was begun in time may be written this long after its expiry. Otherwise a terminal whose
+/// backlog is as old as its time to live would get nothing, because each push would expire while its beginning is
+/// committed.
 const BEGUN_WITHIN_MS: u64 = 500;
 /// The queue length at which the next page is requested, so that it arrives before the queue is empty.
 const PULL_BELOW: usize = QUEUED_PER_TERMINAL_MAX / 2;
@@ -194,14 +199,15 @@ const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
 /// The most bytes of messages without status that wait behind pushes; one message may exceed this.
 const UNTRACKED_LEN_MAX: u32 = 1024 * 1024;
-/// Additional bytes for such messages with the RETAIN flag, because each may be the last value of its topic.
+/// The bytes beyond `UNTRACKED_LEN_MAX` that are allowed for messages with the RETAIN flag, because each may be the
+/// last value of its topic.
 const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
-/// The unit in which a message's size fits 16 bits, which keeps queue entries small.
+/// The unit, in bytes, in which a queue entry stores a message's size, so that it fits 16 bits and entries stay small.
 const BLOCK_LEN: usize = 32;
 const _: () = assert!(UNTRACKED_LEN_MAX as usize / BLOCK_LEN <= u16::MAX as usize);
 
-/// Returns the blocks that a message without status of this size counts. The cap lets a large message fill the room for
-/// ordinary messages, but not the additional room for retained ones.
+/// Converts the size of a message without status to units of `BLOCK_LEN`. The size is capped, so that one large message
+/// can use up `UNTRACKED_LEN_MAX` but not `RETAINED_BEYOND_MAX` as well.
 pub(super) fn blocks_of(size: usize) -> u16 {
     size.min(UNTRACKED_LEN_MAX as usize).div_ceil(BLOCK_LEN) as u16
 }
@@ -244,13 +250,13 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Returns whether dispatched pushes of this one's priority are taken.
+    /// Returns whether pushes with the priority of `head` are queued as they are dispatched.
     pub(super) fn is_live_for(&self, head: PushHead<EdgeMs>) -> bool {
         if head.is_urgent() { self.urgent_live } else { self.feed == Feed::Live }
     }
 
-    /// Takes a dispatched push without queueing it, if nothing has to be written before it and the window has room. The
-    /// caller must then write it.
+    /// Returns whether a dispatched push may bypass the queue: nothing has to be written before it and the window has
+    /// room. If so, advances `after`, and the caller must write the push.
     #[inline]
     pub(super) fn bypass_queue(&mut self, head: PushHead<EdgeMs>) -> bool {
         let is_next = self.feed == Feed::Live
@@ -303,8 +309,8 @@ impl<M> Deliveries<M> {
         self.urgent_live = false;
     }
 
-    /// Makes the next pull start at the first ordinary push. Returns whether that pull could find pushes that have left the
-    /// queue and the window.
+    /// Makes the next pull start at the first ordinary push. Returns whether that pull could find pushes that have left
+    /// the queue and the window.
     pub(super) fn rewind(&mut self) -> bool {
         // After a resume, urgent pushes may be missing too.
         self.fall_behind();
@@ -342,7 +348,7 @@ impl<M> Deliveries<M> {
             self.after.ordinary = head.id();
         }
         if !self.resumed.is_empty() {
-            // The priority of a resumed push is unknown, so both positions must have passed it.
+            // The priority of a resumed push is unknown, so it is kept until `after` has passed it for both priorities.
             let passed = self.after.ordinary.min(self.after.urgent);
             self.resumed.to_mut().retain(|resumed| *resumed > passed);
         }
@@ -449,8 +455,8 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Like [`Self::put_untracked`], but before the queued pushes that the message does not follow, as if it had been written
-    /// at once.
+    /// Like [`Self::put_untracked`], but before the queued pushes that the message does not follow, as if it had been
+    /// written at once.
     pub(super) fn put_untracked_ahead(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
         // Messages without status have the ids of retained ones.
         let is_ahead =
@@ -475,8 +481,9 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Lets `keep` change each message that waits for a SUBSCRIBE, and removes those for which it returns `None`. Otherwise it
-    /// returns the push that the message follows, which a terminal that has just got its number may have to pull first.
+    /// Calls `keep` on each message that waits for the response to a SUBSCRIBE. `keep` may change the message, and
+    /// returns `None` to remove it, or else the push that the message follows. A terminal that has just got its number
+    /// may have to pull that push first.
     pub(super) fn retain_early(
         &mut self,
         can_be_owed: bool,
@@ -515,7 +522,8 @@ impl<M> Deliveries<M> {
     fn release(&mut self, push: PushId) {
         let Some(following) = &mut self.following else { return };
         let due = following.partition_point(|(after, _)| *after <= push);
-        // The search for QoS 2 deliveries sees only the queue, and may have finished while these were not in it.
+        // The search for QoS 2 deliveries without a packet id sees only the queue, so it must run again for these
+        // entries.
         self.unbegun |= due > 0;
         self.queue.to_mut().extend(following.drain(..due).map(|(_, waiting)| waiting));
         if following.is_empty() {

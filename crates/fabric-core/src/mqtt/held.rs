@@ -73,7 +73,8 @@ pub enum Matching {
     BestEffort,
     /// Shared subscriptions, for a QoS 0 message for which this terminal is the chosen member.
     Shared,
-    /// Subscriptions being committed, unless one in effect matches, for a QoS 0 message that may follow the commit.
+    /// Subscriptions that are being committed, for a QoS 0 message that may have been published after their commit.
+    /// Applies only if no subscription in effect matches.
     Pending,
 }
 
@@ -98,7 +99,8 @@ pub(super) struct Subscriptions {
 /// The index that spares a session with many subscriptions a linear search.
 #[derive(Clone, Debug, Default)]
 struct Index {
-    /// The positions in `held`, by filter as subscribed. So no topic finds a shared subscription here.
+    /// The indices into `Subscriptions::held`, keyed by the filter as subscribed. Shared subscriptions keep their
+    /// `$share/NAME/` prefix, so a lookup by topic never finds them.
     places: FilterTree<usize>,
     kinds: Kinds,
 }
@@ -331,8 +333,9 @@ impl Subscriptions {
             .filter(move |held| !own || !held.options.no_local)
     }
 
-    /// Returns the shared subscription through which a share's push arrived. Deliveries name a share only by number,
-    /// and the session learns that number when just one of its shared subscriptions can be meant.
+    /// Returns the shared subscription through which a share's push arrived. Deliveries name a share only by number.
+    /// The session learns the number when exactly one shared subscription without a number matches the topic, and
+    /// otherwise guesses by the granted QoS.
     fn member(&mut self, topic: &str, shared: Shared) -> Option<&ActiveSubscription> {
         let candidates = |held: &ActiveSubscription| held.is_shared() && held.matches(topic);
         let known = self.held.iter().position(|held| held.share == Some(shared.share) && candidates(held));
@@ -340,7 +343,7 @@ impl Subscriptions {
             return self.held.get(place);
         }
         if !self.held.iter().any(|held| candidates(held) && held.share.is_none()) {
-            // A learned number belongs to a subscription that has since been removed, so learn them all again.
+            // No matching subscription is left for this share, so a learned number is outdated. Learn them all again.
             self.held.iter_mut().for_each(|held| held.share = None);
         }
         let mut places = (0..self.held.len())

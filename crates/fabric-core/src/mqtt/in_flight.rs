@@ -17,7 +17,7 @@ use super::{action::RequestNo, lazy_deque::LazyDeque};
 /// The stage of a delivery's exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The beginning is being committed. PUBLISH may be written after that.
+    /// The start of the QoS 2 exchange is being committed. PUBLISH may be written after that.
     Begin(RequestNo),
     /// PUBLISH may be written when its turn comes.
     Ready,
@@ -56,7 +56,8 @@ pub(super) struct PushCopy {
     pub(super) is_only: bool,
     /// Whether the terminal accepted this copy; kept while an earlier copy is unacknowledged.
     pub(super) accepted: Option<bool>,
-    /// The same in all copies of the push, once it is split on this connection.
+    /// The state of all copies of the push together. Once this connection has split the push, it is equal in every
+    /// copy.
     pub(super) progress: Progress,
 }
 
@@ -71,7 +72,7 @@ pub(super) enum Progress {
     Recorded { place: CopyPlace },
     /// The terminal may have received a copy.
     Written,
-    /// The terminal has refused a copy, here or on an earlier connection, or such a connection has abandoned one.
+    /// The terminal has refused a copy on this or an earlier connection, or an earlier connection has abandoned a copy.
     Incomplete,
     /// Acknowledgements no longer change the status.
     Settled,
@@ -96,13 +97,13 @@ pub(super) struct Window {
     /// The deliveries, oldest first. Terminals acknowledge in this order ([MQTT-4.6.0-2]), so searches are short.
     entries: VecDeque<InFlight>,
     window: u16,
-    /// The window for a share's push with QoS 1, which is at least as large.
+    /// The limit that replaces `window` for a share's push with QoS 1. It is never smaller than `window`.
     shared_window: u16,
     last_packet_id: u16,
     /// The number of ids after `last_packet_id` that are known to be free.
     free_ids: u16,
-    /// The requests that record the end of exchanges whose PUBLISH was never written, each with its push. Until their commit
-    /// the next connection would resume those exchanges, so no later push is written (I12).
+    /// The requests that record the end of exchanges whose PUBLISH was never written, each with its push. Until their
+    /// commit the next connection would resume those exchanges, so no later push is written (I12).
     pub(super) abandoning: LazyDeque<(RequestNo, PushId)>,
 }
 
@@ -177,7 +178,7 @@ impl Window {
         }
     }
 
-    /// Allocates room for up to `count` more deliveries.
+    /// Reserves memory for `count` more deliveries, or for as many as the window allows.
     #[inline]
     pub(super) fn reserve(&mut self, count: usize) {
         let count = count.min(self.room());

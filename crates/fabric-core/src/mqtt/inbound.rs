@@ -9,8 +9,8 @@ use super::{action::RequestNo, reason::Reason};
 use crate::subscriptions::{Filter, filter};
 
 /// The inbound exchanges of one connection, which are acknowledged in order of arrival ([MQTT-4.6.0-2],
-/// [MQTT-4.6.0-3]). Reading stops while a Receive Maximum of them wait for their commit, and packet ids bound the rest.
-/// A QoS 0 message that goes through the log waits here too, without packet id or acknowledgement.
+/// [MQTT-4.6.0-3]). Reading stops while as many wait for their commit as the Receive Maximum allows, and packet ids
+/// bound the rest. A QoS 0 message that goes through the log waits here too, without packet id or acknowledgement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inbound {
     /// The packets that wait for their commit or their turn to be acknowledged.
@@ -84,9 +84,9 @@ impl Inbound {
         self.entries.len()
     }
 
-    /// Notes a resent message of a terminal that learns of a refusal only by being disconnected. If it is the connection's
-    /// first, it goes to the leader alone: should it be refused again, the messages behind it would be accepted and resent
-    /// on every reconnect.
+    /// Pauses reading until the next acknowledgement, if this connection has had none yet. Call it for a resent message
+    /// of a terminal that learns of a refusal only by being disconnected. If that message were refused again, the
+    /// messages behind it would otherwise be accepted and resent on every reconnect.
     pub(super) fn probe(&mut self) {
         self.is_probing = !self.has_answered;
     }
@@ -95,7 +95,8 @@ impl Inbound {
         self.is_probing
     }
 
-    /// Returns whether a message waits for its commit. Refusals and reports do not count.
+    /// Returns whether a message waits for its commit. Packets that the edge has refused, and reports to `$carillon`
+    /// topics, do not count.
     pub(super) fn has_messages(&self) -> bool {
         self.entries.iter().any(|entry| !entry.topic.is_empty())
     }
@@ -122,7 +123,8 @@ impl Inbound {
         self.seen(packet_id, Qos::AtLeastOnce) != Seen::Never
     }
 
-    /// Adds a report or a refused PUBLISH. If `answer` is already known, the packet still waits for its turn.
+    /// Adds a PUBLISH that is not forwarded to subscribers: a report to a `$carillon` topic, or a refused message. Even
+    /// if `answer` is already known, the packet is acknowledged only after all earlier ones.
     pub(super) fn push(&mut self, packet_id: u16, qos: Qos, request: RequestNo, answer: Option<Reason>) {
         self.entries.push_back(Entry { packet_id, qos, request, answer, topic: SmallVec::new() });
         self.used = self.used.saturating_add(1);

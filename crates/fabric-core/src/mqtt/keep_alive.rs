@@ -2,10 +2,11 @@
 
 use cluster_proto::EdgeMs;
 
-/// A slower transfer does not keep a connection alive.
+/// The lowest transfer rate that keeps a connection alive.
 const BYTES_PER_SECOND_MIN: u64 = 100;
 
-/// Advances the time of a connection's last progress for `bytes` that have moved, at most to now.
+/// Returns the new time of a connection's last progress after `bytes` were transferred: `since_ms` plus the time that
+/// they take at `BYTES_PER_SECOND_MIN`, but at most `now_ms`.
 pub fn credit(since_ms: EdgeMs, now_ms: EdgeMs, bytes: usize) -> EdgeMs {
     since_ms.saturating_add(bytes as u64 * 1_000 / BYTES_PER_SECOND_MIN).min(now_ms)
 }

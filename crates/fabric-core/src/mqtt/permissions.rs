@@ -15,7 +15,7 @@ use crate::subscriptions::filter;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions(Option<Box<Restrictions>>);
 
-/// Allocated only if it differs from [`UNRESTRICTED`].
+/// The filters and rules behind `Permissions`, allocated only if they differ from [`UNRESTRICTED`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Restrictions {
     /// The credential's filters, or `None` if the rules decide. Likewise for `subscribe`.

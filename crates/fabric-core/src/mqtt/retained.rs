@@ -18,9 +18,9 @@ pub(super) struct Ask {
     pub(super) no_local: bool,
     /// See [`cluster_proto::link::RetainedAsk::upto`].
     pub(super) upto: u64,
-    /// The position: the last topic that was received.
+    /// The last topic that was received, after which the next page begins. This is the ask's position.
     pub(super) after: Option<String>,
-    /// If set, only this topic is requested, because the position of an earlier connection had passed it.
+    /// If set, only this topic is requested, because an earlier connection received later topics but not this one.
     pub(super) topic: Option<String>,
 }
 
@@ -34,8 +34,9 @@ impl Ask {
     }
 }
 
-/// The asks of one session, bounded by its subscriptions. One request is outstanding at a time, and the next page is
-/// requested only when the last one is written, so a terminal that does not read holds one page.
+/// The retained messages that a session has yet to receive, as `Ask`s, which its subscriptions bound. One request is
+/// outstanding at a time, and the next page is requested only when the last one is written, so a terminal that does not
+/// read holds one page.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asks {
     asks: VecDeque<Ask>,
@@ -43,7 +44,8 @@ pub(super) struct Asks {
     filters: BTreeSet<Box<str>>,
     /// The asks for single topics, by filter. They precede the others, and are not in `filters`.
     topics: BTreeMap<Box<str>, BTreeSet<String>>,
-    /// The queued messages that stay behind a live value of their topic, so that the position may pass them.
+    /// A single-topic ask for each retained message that is queued behind a live value of its topic. Later topics may
+    /// be written first, so the next connection must request these topics separately.
     behind: Vec<Ask>,
     /// By filter, the topics that pages omit, because an earlier connection has begun their QoS 2 exchange.
     omitted: BTreeMap<Box<str>, BTreeSet<String>>,
@@ -53,7 +55,7 @@ pub(super) struct Asks {
     parked: bool,
     /// The ask of the page that is being written, whose `after` is the last topic written.
     page: Option<Ask>,
-    /// The push after which that page was read, until the page is moved ahead of the live messages that wait for it.
+    /// The push after which `page` was read. Set until the page is moved ahead of the live messages that wait for it.
     pub(super) unplaced: Option<PushId>,
 }
 
@@ -72,7 +74,9 @@ impl Asks {
         self.asks.push_back(ask);
     }
 
-    /// Takes the [exceptions](RetainedRest::exceptions) of an earlier connection. Must precede the first request.
+    /// Adds the [exceptions](RetainedRest::exceptions) that an earlier connection left for the filter of `ask`. Topics
+    /// after the filter's position are omitted from its pages, and the others are requested singly. Must precede the
+    /// first request.
     pub(super) fn add_exceptions<'a>(&mut self, ask: &Ask, topics: impl DoubleEndedIterator<Item = &'a str>) {
         debug_assert!(self.request.is_none());
         let open = self.asks.iter().rfind(|open| open.topic.is_none() && open.filter == ask.filter);
@@ -156,7 +160,8 @@ impl Asks {
         }
     }
 
-    /// Notes that the last page has its place in the queue, where the messages of `topics` stay behind live values.
+    /// Records that the last page was moved to its final place in the queue. The retained messages of `topics` stay
+    /// behind live values.
     pub(super) fn placed(&mut self, topics: Vec<String>) {
         self.unplaced = None;
         if let Some(page) = &self.page {
@@ -164,14 +169,16 @@ impl Asks {
         }
     }
 
-    /// A retained message has left the queue, written or not. Those of one topic leave in the order of their pages.
+    /// Records that a retained message of `topic` has left the queue, written or not, and removes its entry in
+    /// `behind`. Those of one topic leave in the order of their pages.
     pub(super) fn unqueued(&mut self, topic: &str) {
         if let Some(at) = self.behind.iter().position(|ask| ask.topic.as_deref() == Some(topic)) {
             self.behind.remove(at);
         }
     }
 
-    /// A message of the last page has left the queue. One that stayed behind its topic's live value leaves out of turn.
+    /// Records that a message of the last page has left the queue, and advances the page's position to `topic`. The
+    /// position never moves back, although a message that stayed behind a live value leaves out of topic order.
     pub(super) fn written(&mut self, topic: &str) {
         self.unqueued(topic);
         if let Some(page) = &mut self.page
@@ -181,9 +188,10 @@ impl Asks {
         }
     }
 
-    /// Returns the positions from which the next connection continues. `is_writing` means that messages of the last
-    /// page are still queued. That connection resumes some queued messages as QoS 2 exchanges: `recorded` has the
-    /// topics of those that the last page waits for, and `trailing` those of the others.
+    /// Returns the positions from which the next connection continues, and their exceptions. `is_writing` means that
+    /// messages of the last page are still queued. `recorded` and `trailing` are the topics of the queued retained
+    /// messages that the next connection resumes as QoS 2 exchanges, with `Origin::Retained` and `Origin::Trailing`
+    /// respectively.
     pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
         let page = self.page.as_ref().filter(|_| is_writing);
         let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);

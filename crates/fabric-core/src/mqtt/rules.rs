@@ -106,7 +106,8 @@ pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     }
 }
 
-/// A wildcard matches no leading `$`, so a deny for any value is repeated with the value that has one.
+/// Returns the filters of a rule for the `chosen` tag value. A deny rule replaces a leading value that starts with `$`
+/// by a wildcard. A wildcard matches no leading `$`, so the rule then gets a second filter with the value itself.
 fn filters(
     rule: &TopicRule,
     subject: &Subject<'_>,

@@ -16,10 +16,11 @@ pub const ALIAS_LEN: usize = 3;
 pub const PUSH_PROPERTY: &str = "carillon-push";
 /// The user property of a CONNECT that, with the value `1`, requests push ids.
 pub const PUSH_PROPERTY_ASKED: &str = "carillon-push-id";
-/// The user property that carries a push's metadata in a PUBLISH. With the value `1`, it asks for metadata and recalls in
-/// a CONNECT, and grants them in a CONNACK.
+/// The user property that carries a push's metadata in a PUBLISH. With the value `1`, it asks for metadata and recalls
+/// in a CONNECT, and grants them in a CONNACK.
 pub const METADATA_PROPERTY: &str = "carillon-metadata";
-/// The metadata of a message that has none. Some clients would let a sender's property overwrite an empty string.
+/// The value of `METADATA_PROPERTY` for a message without metadata. It is not an empty string, because some clients
+/// would let a sender's property of the same name overwrite that.
 pub const NO_METADATA: &str = "{}";
 
 /// The properties of an MQTT 5 PUBLISH that differ between terminals; empty before MQTT 5.

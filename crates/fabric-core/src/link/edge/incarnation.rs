@@ -16,8 +16,8 @@ impl EdgeLink {
         Incarnation(wall_ms.max(self.options.incarnation.max(self.last_life).0 + 1))
     }
 
-    /// Called in response to [`super::EdgeOutput::StartNewLife`], once every connection is closed. Discards the unanswered
-    /// commands of the old incarnation, which were never acknowledged to its terminals.
+    /// Starts `incarnation`, and discards the unanswered commands of the old one, which were never acknowledged to its
+    /// terminals. Call this in response to [`super::EdgeOutput::StartNewLife`], once every connection is closed.
     pub fn start_new_life(&mut self, now_ms: EdgeMs, incarnation: Incarnation) {
         self.options.incarnation = incarnation;
         self.was_welcomed = false;
@@ -30,11 +30,12 @@ impl EdgeLink {
         self.deadline_ms = now_ms;
     }
 
-    /// Handles the welcome of an incarnation that had started before this link.
+    /// Handles `WelcomeBack`, by which the leader says that it knew this incarnation before this link.
     ///
-    /// A process takes its first number from the clock alone, which may have been set back. If it was never welcomed, the
-    /// sessions and lanes of that number may be an earlier process's. Later numbers exceed one that a leader has named, so a
-    /// lost `Welcome` costs at most one incarnation, however slow commits are.
+    /// A process takes its first incarnation from the clock alone, which may have been set back. If no leader has
+    /// welcomed this process yet, the sessions and lanes of that incarnation may be an earlier process's, so the edge
+    /// starts a new one. Later incarnations exceed one that a leader has named and are kept, so a lost `Welcome` costs
+    /// at most one incarnation, however slow commits are.
     pub(super) fn welcome_back(&mut self, now_ms: EdgeMs, welcome: Welcome) {
         if self.is_first_life && !self.was_welcomed {
             let reason = "an earlier process of this edge may have used the same incarnation".to_owned();

@@ -18,7 +18,7 @@ impl EdgeLink {
     /// Restarts the backoff: the current and the next delay between two attempts to find a leader are the shortest.
     pub fn reset_backoff(&mut self, now_ms: EdgeMs) {
         self.backoff.reset();
-        // A longer delay follows a refusal.
+        // A delay above the longest backoff is the pause after a refusal, which is not shortened.
         if self.state == EdgeState::Searching && self.deadline_ms <= now_ms + BACKOFF_MS.1 {
             self.deadline_ms = self.deadline_ms.min(now_ms + BACKOFF_MS.0);
         }

@@ -6,7 +6,7 @@
 
 use cluster_proto::limits::SHARED_WINDOW_MAX;
 
-/// Takes the place of a Receive Maximum that the member has not stated, or that its edge has not reported yet.
+/// The Receive Maximum that is assumed if the member has stated none, or its edge has not reported it yet.
 pub const SHARED_WINDOW: usize = 32;
 /// The most pushes that a member holds, including those whose receipts are not committed. This bounds the duplicates
 /// after its edge is lost. It exceeds the default backlog, so that slow commits do not also stop deliveries.

@@ -28,7 +28,7 @@ impl<M: MessageHandle> Waiting<M> {
         }
     }
 
-    /// Returns the message if it comes live through a plain subscription, and its delivery has not begun.
+    /// Returns the message if it is a live one for a subscription that is not shared, and its delivery has not begun.
     pub(in crate::mqtt) fn live_message(&self) -> Option<&Message> {
         self.queued.message.as_ref().map(M::message).filter(|message| self.is_live(message))
     }
@@ -48,8 +48,9 @@ impl<M: MessageHandle> Deliveries<M> {
         self.retained
     }
 
-    /// Returns whether live messages can wait any longer. Otherwise QoS 0 messages would soon be dropped, or the pull that
-    /// a page has to follow would never start.
+    /// Returns whether the queue has room for live messages to keep waiting for retained ones. If not, QoS 0 messages
+    /// would soon be dropped, or the queue would be too full to pull the pushes that a page of retained messages has to
+    /// follow.
     pub(in crate::mqtt) fn has_room_to_hold(&self) -> bool {
         self.untracked_len < UNTRACKED_LEN_MAX / 2
             && (self.feed != Feed::Behind || usize::from(self.pushes) <= PULL_BELOW)
@@ -64,9 +65,9 @@ impl<M: MessageHandle> Deliveries<M> {
         self.postponed.iter().find(|(postponed, _)| *postponed == push).map(|(_, outline)| outline)
     }
 
-    /// Moves the page that was read after the push `after` ahead of the first message that waits for it or for a later
-    /// page. Returns the topics whose copies stay behind a live value. Returns `None`, and moves nothing, until every
-    /// message that the page would pass is known.
+    /// Moves the queued page of retained messages, which was read after the push `after`, ahead of the first live
+    /// message that waits for this page or a later one. Returns the topics whose retained messages stay behind a live
+    /// value. Returns `None`, and moves nothing, until every message that the page would overtake has arrived.
     pub(in crate::mqtt) fn advance_retained(
         &mut self,
         after: PushId,
@@ -89,14 +90,17 @@ impl<M: MessageHandle> Deliveries<M> {
         Some(first.map_or_else(Vec::new, |first| self.advance_to(start + first, awaits_later)))
     }
 
-    /// A copy moves no further than the last live value of its topic, which may be older. If a message up to there waits
-    /// for a later page, the copy must not keep that page from being requested.
+    /// Moves the queued retained messages forward to index `place`, and returns the topics of those that stop behind
+    /// the last live value of their topic. That value may be older, so it must not be overtaken. If a message up to
+    /// that value waits for a later page, the retained message becomes `Origin::Trailing`, so that it does not keep
+    /// that page from being requested.
     fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) -> Vec<String> {
         let mut trailing_len: usize = self.queue.iter().map(Waiting::trailing_len).sum();
         let behind = self.queue.to_mut().split_off(place);
-        // The entries that the page passes, by rank. A copy has the rank of the value that it follows.
+        // The entries that the page overtakes, each with its index as its rank. A retained message that stays behind a
+        // live value has the rank of that value.
         let mut passed: Vec<(usize, Waiting<M>)> = Vec::new();
-        // By topic, the rank of the last value, and whether it is written only after a later page.
+        // For each topic, the rank of its last live value, and whether that value is written only after a later page.
         let mut values: BTreeMap<String, (usize, bool)> = BTreeMap::new();
         let mut needs_next_page = false;
         let mut topics = Vec::new();

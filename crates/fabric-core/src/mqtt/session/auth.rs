@@ -80,7 +80,8 @@ impl<M: MessageHandle> Session<M> {
         live.give_up_forbidden(&self.cx, out);
         live.renewal = Renewal::Committing;
         let right = live.will_right(&self.cx);
-        // A refusal by the rules is not in the log, and the rules may change back.
+        // `Refused` is committed even if it is unchanged: an earlier refusal by the rules is not in the log, and the
+        // rules may change back.
         let is_news = |right: &WillRight| *right == WillRight::Refused || before.as_ref() != Some(right);
         match right.filter(|right| live.sequence.is_supported && is_news(right)) {
             Some(right) => out.push(Action::RenewWill(Box::new(right))),

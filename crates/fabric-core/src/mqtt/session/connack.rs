@@ -10,7 +10,8 @@ use crate::mqtt::{
     size::connack_len,
 };
 
-/// The Maximum Packet Size from which CONNACK also has nonessential properties, such as those that restate defaults.
+/// The smallest Maximum Packet Size at which CONNACK includes nonessential properties, such as those that restate
+/// defaults.
 const ROOMY: u32 = 256;
 /// The size of an MQTT 5 CONNACK without properties.
 const REFUSAL_LEN: u32 = 5;

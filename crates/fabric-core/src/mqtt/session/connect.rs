@@ -15,8 +15,8 @@ use crate::mqtt::{
     reason::{self, AuthRefusal, CloseCause, Denial, Reason},
 };
 
-/// How often the wait for a binding starts again. The leader may wait 10 s for the edge of the terminal's last connection,
-/// and must then commit that edge's end.
+/// How many times the timeout for a binding may be restarted. The leader may wait 10 s for the edge of the terminal's
+/// last connection, and must then commit that edge's end.
 const PROLONGATIONS_MAX: u8 = 3;
 
 /// The parameters of a CONNECT, kept until CONNACK is sent.
@@ -136,8 +136,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Gives an overdue [`Action::Bind`] more time. Call it before [`Self::handle_timeout`] if the edge has a leader, which
-    /// may be waiting for the end of the terminal's last connection.
+    /// Gives an overdue [`Action::Bind`] more time. Call it before [`Self::handle_timeout`] if the edge has a leader,
+    /// which may be waiting for the end of the terminal's last connection.
     pub fn prolong_binding(&mut self, now_ms: EdgeMs) {
         if let Stage::Binding(opening) = &mut self.stage
             && opening.deadline_ms <= now_ms
@@ -148,8 +148,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Replaces the configuration of a connection that waits for its CONNACK. A connection that has its CONNACK keeps the
-    /// limits that were announced there.
+    /// Replaces the configuration of a connection that waits for its CONNACK. A connection that has its CONNACK keeps
+    /// the limits that were announced there.
     pub fn reconfigure(&mut self, config: &Arc<SessionConfig>) {
         match &mut self.stage {
             _ if Arc::ptr_eq(&self.cx.config, config) => return,

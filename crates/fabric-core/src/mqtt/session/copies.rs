@@ -1,8 +1,8 @@
 //! Writes the copies of a message (see [`crate::mqtt::copies`]), and gives their push one status.
 //!
-//! The message keeps one place in the queue, with the packet id of its next copy, until its last copy is written. The push
-//! is delivered when the terminal has accepted every copy. It is sent if a copy was written and another is refused or
-//! abandoned.
+//! The message keeps one place in the queue, with the packet id of its next copy, until its last copy is written. The
+//! push is delivered when the terminal has accepted every copy. It is sent if a copy was written and another is refused
+//! or abandoned.
 
 use cluster_proto::{
     DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::WITHDRAWN_ACK_WAIT_S, link::Step,
@@ -38,8 +38,8 @@ impl<M: MessageHandle> Live<M> {
             && self.subscriptions.plain_matching(message, own || is_own(message, self.no)).nth(1).is_some()
     }
 
-    /// Splits the message that has just left the queue, or writes its next copy. Returns the bytes written, or `None` if the
-    /// message has no copies.
+    /// Splits the message that has just left the queue, or writes its next copy. Returns the bytes written, or `None`
+    /// if the message has no copies.
     #[inline(never)]
     pub(super) fn write_copy(
         &mut self,
@@ -141,7 +141,8 @@ impl<M: MessageHandle> Live<M> {
         len
     }
 
-    /// Handles the PUBACK or PUBREC for a copy of `push`. The exchanges go on in the order of the copies.
+    /// Handles the PUBACK or PUBREC for a copy of `push`. A copy's exchange continues only once all earlier copies are
+    /// acknowledged.
     #[inline(never)]
     pub(super) fn answer_copy(&mut self, push: PushId, ack: Ack, out: &mut Vec<Action<M>>) {
         let entry = self.deliveries.window.get_mut(ack.packet_id);
@@ -152,7 +153,7 @@ impl<M: MessageHandle> Live<M> {
         let progress = if is_first_refusal { Progress::Incomplete } else { copy.progress };
         self.set_progress(push, progress);
         let open = self.open_copies(push);
-        // This precedes the steps after which a resumed session would not repeat the refused copy.
+        // Record the refusal before the steps below, after which a resumed session would not resend the refused copy.
         if is_first_refusal
             && self.is_recorded()
             && !push.is_retained()
@@ -180,7 +181,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Like [`Self::withdraw`]. Returns `false`, and does nothing, if the push has no open copies.
+    /// Like [`Self::withdraw`], for a push that is split into copies. Returns `false`, and does nothing, if the push
+    /// has no open copies.
     pub(super) fn withdraw_copies(&mut self, now_ms: EdgeMs, push: PushId, out: &mut Vec<Action<M>>) -> bool {
         let open = self.open_copies(push);
         let Some(last) = open.last() else { return false };
@@ -198,8 +200,8 @@ impl<M: MessageHandle> Live<M> {
         true
     }
 
-    /// Abandons the unwritten copies of a push that has left the queue. Returns whether the terminal may have received a
-    /// copy; the push then counts as sent.
+    /// Abandons the unwritten copies of a push that has left the queue. Returns whether the terminal may have received
+    /// a copy; the push then counts as sent.
     pub(super) fn end_copies(&mut self, push: PushId, out: &mut Vec<Action<M>>) -> bool {
         let open = self.open_copies(push);
         let progress =
@@ -215,7 +217,8 @@ impl<M: MessageHandle> Live<M> {
         progress != Progress::Unwritten
     }
 
-    /// Leaves one place in the queue for each push of which a resumed session has several exchanges.
+    /// Marks the exchanges of a push as copies if the session has resumed several for it, and merges their queue
+    /// entries into one.
     pub(super) fn gather_copies(&mut self) {
         let own = self.deliveries.window.iter().filter(|entry| entry.share.is_none());
         let pushes: Vec<PushId> = own.map(|entry| entry.push).collect();
@@ -242,8 +245,9 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Abandons the resumed QoS 1 copies of each push whose QoS 2 exchanges have all ended, which a recall causes. Their
-    /// identifiers are unknown, so a repetition could reach a subscription that had the push with QoS 2.
+    /// Abandons the resumed QoS 1 copies of each push whose QoS 2 exchanges have all reached PUBREL, as happens after a
+    /// recall. The identifiers of those copies are unknown, so a resent one could reach a subscription that had the
+    /// push with QoS 2.
     pub(super) fn end_recalled_copies(&mut self, out: &mut Vec<Action<M>>) {
         let has_ended = |entry: &&InFlight| {
             entry.phase == Phase::PubRelSent && entry.share.is_none() && !entry.push.is_retained()
@@ -280,7 +284,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Returns whether the packet id of a place in the queue is that of a copy.
+    /// Returns whether `packet_id`, taken from a queue entry, belongs to a copy.
     pub(super) fn is_copy(&self, packet_id: Option<u16>) -> bool {
         self.next_copy(packet_id).is_some()
     }

@@ -1,4 +1,4 @@
-//! Takes the pushes and QoS 0 messages that are to be delivered to the terminal.
+//! The session's inputs for the pushes and QoS 0 messages that are to be delivered to the terminal.
 
 use std::iter;
 
@@ -126,8 +126,8 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Returns a share's push to the leader, unless this connection or an earlier one has written it: such a delivery is
-    /// completed ([MQTT-3.10.4-3]).
+    /// Returns a share's push to the leader, unless this connection or an earlier one has written it: such a delivery
+    /// is completed ([MQTT-3.10.4-3]).
     pub fn reclaim(
         &mut self,
         at: Moment,
@@ -155,8 +155,9 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Pushes for the terminal were discarded, because their link is ending. It pulls them after [`Self::link_ready`], and
-    /// the messages without status that may follow them wait for that.
+    /// Records that the edge has discarded pushes for the terminal, because the link that brought them is ending. The
+    /// session pulls them after [`Self::link_ready`], and messages without status that may follow them wait for that
+    /// pull.
     pub fn miss_pushes(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.deliveries.switch_off();
@@ -164,7 +165,8 @@ impl<M: MessageHandle> Session<M> {
     }
 
     /// Restarts deliveries after the edge's resume has reported this session to the leader. A pull that seems
-    /// outstanding is repeated: it was issued without a link, by a session that the old link's last response bound.
+    /// outstanding is repeated, because it was never sent: the session was bound by the old link's last response, and
+    /// pulled without a link.
     pub fn link_ready(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         live.is_link_lost = false;
@@ -262,7 +264,8 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        // A retained message that it waits for cannot pass the pushes that have begun.
+        // The message may overtake queued pushes only if it waits for no retained message, because that could not
+        // overtake the pushes that have begun.
         if cx.sends_copies()
             && matching != Matching::BestEffort
             && !is_early

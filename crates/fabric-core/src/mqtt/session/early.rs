@@ -44,7 +44,8 @@ impl<M: MessageHandle> Live<M> {
         self.sequence.is_supported && self.pending.iter().any(|pending| pending.matches(topic))
     }
 
-    /// Keeps or drops the messages that waited for `answered`, which took effect after the push `committed`, if at all.
+    /// Keeps or drops the messages that waited for the response to the SUBSCRIBE `answered`. `committed` is the last
+    /// push before its commit, or `None` if nothing was committed.
     pub(super) fn decide_early(
         &mut self,
         answered: &Pending,

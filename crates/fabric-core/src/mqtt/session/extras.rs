@@ -30,7 +30,7 @@ impl Extras {
         properties.iter().map(asked).max().unwrap_or(Self::None)
     }
 
-    /// Returns the state in which a push enters the queue.
+    /// Returns whether a newly queued push has to wait for its metadata.
     #[inline]
     pub(super) fn metadata_of(self, push: PushId) -> Metadata {
         if self == Self::Metadata && !push.is_retained() { Metadata::Missing } else { Metadata::Ready }
@@ -42,8 +42,9 @@ impl Extras {
         self == Self::Metadata && filter::is_own_topic(topic)
     }
 
-    /// Returns the push id to write, and whether empty metadata follows it. The first property of either name must be
-    /// Carillon's, so a message without status gets the id 0 if its sender has added one.
+    /// Returns the push id to write, and whether empty metadata follows it. The first `PUSH_PROPERTY` and the first
+    /// `METADATA_PROPERTY` must be Carillon's, so a message without status gets the id 0 if its sender has added such a
+    /// property.
     #[inline]
     pub(super) fn own_properties(self, push: Option<PushId>, message: &Message) -> (Option<PushId>, bool) {
         match (self, push) {

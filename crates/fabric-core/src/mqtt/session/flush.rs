@@ -68,7 +68,8 @@ impl<M: MessageHandle> Live<M> {
         self.ask_retained(out);
     }
 
-    /// Takes dispatched pushes of the terminal's own. Those with QoS 1 skip the queue while nothing holds them up.
+    /// Queues dispatched pushes for the terminal itself, and flushes. Those with QoS 1 are written without being queued
+    /// if nothing has to precede them.
     pub(super) fn take_pushes(
         &mut self,
         cx: &Context,
@@ -133,10 +134,11 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Starts to record the QoS 2 deliveries that fit the window, before their turn to be written, so that their
-    /// commits overlap. QoS 1 deliveries ahead of them keep their slots in the window. Any other push ahead of them is
-    /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12). No push is begun behind an
-    /// unrecorded retained message either, because the next connection would resume it before it fetches that message.
+    /// Starts to commit the QoS 2 deliveries that fit the window, before their turn to be written, so that their
+    /// commits overlap. Slots in the window are left for QoS 1 deliveries ahead of them. The search stops at a push
+    /// that needs no slot (QoS 0, expired or too large): it must be settled first, because the leader resumes an
+    /// unrecorded push with QoS 1 (I12). No push is begun behind an unrecorded retained message either, because the
+    /// next connection would resume the push before it fetches that message.
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deliveries.unbegun && self.is_recorded() {
@@ -144,7 +146,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Not inlined, so that the check in [`Self::begin_ahead`] is: most flushes have no QoS 2 delivery.
+    /// Does the work of [`Self::begin_ahead`]. It is not inlined, so that the check there can be: most flushes have no
+    /// QoS 2 delivery.
     #[inline(never)]
     fn begin_exchanges(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         let Some(no) = self.no else { return };
@@ -299,7 +302,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Returns the view of a queued message, or `None` if it has no status and its subscription is gone.
+    /// Returns the Subscription Identifiers and RETAIN flag for a queued message, or `None` if it has no status and its
+    /// subscription is gone. For a retained message, also records in `asks` that it has left the queue.
     fn view(
         &mut self,
         message: &Message,

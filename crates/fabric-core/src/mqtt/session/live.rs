@@ -25,9 +25,11 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// The most uncommitted messages read from a connection that is about to be closed: half of its edge's limit.
+/// The most uncommitted messages that are read from a connection that is about to be closed. This is half of the limit
+/// for the whole edge.
 const LAST_MESSAGES_MAX: usize = 32 * 1024;
-/// The most of those with QoS 1 or 2, because each is compared with all before it. Further ones are never acknowledged.
+/// The most unfinished QoS 1 and 2 messages that are read from a connection that is about to be closed. The limit is
+/// low, because each packet id is compared with all before it. Further messages are never acknowledged.
 const LAST_EXCHANGES_MAX: u16 = 4_096;
 
 /// A session whose CONNACK was sent. An idle one holds no heap memory except for its subscriptions.
@@ -61,9 +63,10 @@ pub(super) struct Live<M> {
     pub(super) asks: Option<Box<Asks>>,
     /// Whether the cluster has a record of outstanding retained messages, which this connection has to replace.
     pub(super) has_resumed_retained: bool,
-    /// No retained messages can be fetched, so live ones do not wait for them.
+    /// Whether the link to the leader is lost. No retained messages can then be fetched, so live ones do not wait for
+    /// them.
     pub(super) is_link_lost: bool,
-    /// The SUBACK of a best-effort subscription waits for [`Action::ConfirmFilters`].
+    /// Whether the SUBACK of a best-effort subscription waits for [`Action::ConfirmFilters`].
     pub(super) confirms_filters: bool,
     /// Whether the first best-effort subscription is confirmed; `None` before there is one.
     pub(super) is_first_confirmed: Option<bool>,
@@ -79,7 +82,8 @@ pub(super) struct Live<M> {
 #[derive(Debug)]
 pub(super) struct Skipped {
     pub(super) request: RequestNo,
-    /// The earliest dropped push. Earlier ones do not wait, so that urgent drops alone cannot starve them.
+    /// The earliest dropped push. Only later pushes wait for the commit, so that drops of urgent pushes cannot starve
+    /// earlier ordinary ones.
     pub(super) first: PushId,
     /// Whether the next pull waits too, because it would find the pushes of these receipts.
     pub(super) delays_pull: bool,
@@ -270,8 +274,8 @@ impl<M: MessageHandle> Live<M> {
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);
             let outcome = match waiting.queued.shared {
                 _ if push.is_retained() => continue,
-                // An earlier connection may have written the push, so it stays with this member ([MQTT-4.8.2-4]), or was
-                // settled above.
+                // An earlier connection may have written the push, so it stays with this member ([MQTT-4.8.2-4]), or
+                // was settled above.
                 Some(_) if is_resumed && (recorded || waiting.qos == Qos::ExactlyOnce) => continue,
                 Some(shared) => {
                     // The leader may give the push away before its Begin is committed, so the exchange must not remain.

@@ -111,9 +111,9 @@ pub struct Changed {
     pub no: TerminalNo,
     /// The replicated session.
     pub session: SessionId,
-    /// The position in the log from which pushes and retained messages reach the new subscriptions live.
+    /// The log position of the change. Later pushes and retained messages reach the new subscriptions as live messages.
     pub index: u64,
-    /// The last push before that position; 0 if the leader does not report it.
+    /// The last push before the log position `index`; 0 if the leader does not report it.
     pub after: PushId,
 }
 
@@ -140,7 +140,8 @@ pub enum OfferResult<'a, M> {
 ///       ▼                       ▼                       ▼                ▼
 ///     Closed ◄──────────────────┴───────────────────────┴────────────────┘
 /// ```
-/// - *Inputs* are the `handle_*` methods, `withdraw`, `show`, `link_*` and `close`. After `Closed` all of them do nothing.
+/// - *Inputs* are the `handle_*` methods, `withdraw`, `show`, `link_*` and `close`. After `Closed` all of them do
+///   nothing.
 /// - *Outputs* are pushed to `out`, and must be performed in order. [`Action::Close`] is the last.
 /// - *Back-pressure*: read packets only while [`Session::may_read`]; deliveries respect [`Moment::room`], and while
 ///   [`Session::has_waiting`] the caller calls [`Session::handle_writable`] when there is room again.
@@ -184,7 +185,8 @@ struct Context {
     reason = "nearly every connection is live: a box would only add an allocation to each"
 )]
 enum Stage<M> {
-    /// As a `u128`, `random` would raise the alignment of every session.
+    /// No CONNECT has arrived yet. `random` is stored as bytes, because a `u128` would raise the alignment of every
+    /// session.
     AwaitConnect {
         deadline_ms: EdgeMs,
         random: [u8; 16],
@@ -275,7 +277,8 @@ impl<M: MessageHandle> Session<M> {
         self.live().and_then(|live| live.session)
     }
 
-    /// Returns the terminal's Receive Maximum within [`SessionConfig::inflight_max`], unless it has stated no limit.
+    /// Returns the terminal's Receive Maximum, capped at [`SessionConfig::inflight_max`], or `None` if it has stated no
+    /// limit.
     pub fn receive_maximum(&self) -> Option<u16> {
         self.live()?.receive_maximum
     }

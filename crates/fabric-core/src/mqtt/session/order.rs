@@ -35,7 +35,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Sets whether the edge is short of room for messages. A connection then has only one under way at a time.
+    /// Sets whether the edge is near its limit of uncommitted messages. A connection then has only one uncommitted
+    /// message at a time.
     #[inline]
     pub fn set_lane_full(&mut self, is_full: bool) {
         if let Some((_, live)) = self.live_mut() {
@@ -144,8 +145,9 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Returns the queue indices of the pushes that may come from new subscriptions, which took effect after the push
-    /// `committed` and are not applied here yet. An earlier push keeps the QoS of the subscription that brought it.
+    /// Returns the queue indices of the pushes whose QoS may depend on new subscriptions, which were committed after
+    /// the push `committed` and are not in effect in this session yet. A push up to `committed` keeps its QoS if an
+    /// existing replicated subscription matches it.
     pub(super) fn places_to_decide(&self, committed: PushId) -> Vec<usize> {
         let is_of_older = |waiting: &Waiting<M>| {
             let message = waiting.queued.message.as_ref().map(M::message);

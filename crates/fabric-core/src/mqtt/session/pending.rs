@@ -24,11 +24,13 @@ pub(super) struct Pending {
     pub(super) request: RequestNo,
     pub(super) answer: Codes,
     pub(super) change: Change,
-    /// A SUBSCRIBE with both best-effort and replicated filters also waits for this confirmation.
+    /// The unanswered `ConfirmFilters` request of a SUBSCRIBE with both best-effort and replicated filters, which the
+    /// SUBACK also waits for.
     pub(super) confirmation: Option<RequestNo>,
     /// The leader's response, while the confirmation or the response to an earlier packet is missing.
     pub(super) result: Option<RequestResult>,
-    /// The link was lost meanwhile, so the change may have taken effect earlier than the response says.
+    /// Whether the link was lost while the request was pending, so that the change may have taken effect earlier than
+    /// the response says.
     pub(super) is_repeated: bool,
     /// The forbidden subscriptions that this SUBSCRIBE replaces. If it is refused, the leader has to remove them.
     pub(super) deferred_removals: Vec<ActiveSubscription>,

@@ -1,4 +1,4 @@
-//! Takes the language or time zone that a terminal publishes to `$carillon/language` or `$carillon/time-zone`.
+//! Handles the language or time zone that a terminal publishes to `$carillon/language` or `$carillon/time-zone`.
 
 use cluster_proto::profile::ProfileChange;
 
@@ -21,7 +21,8 @@ pub(super) fn is_report(publish: &Publish) -> bool {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// Passes a report on. Returns the reason code instead if the leader need not be asked.
+    /// Forwards the terminal's language or time zone to the leader. Returns the reason code instead if the payload is
+    /// invalid or the terminal is not registered.
     #[cold]
     pub(super) fn report_profile(
         &self,

@@ -224,7 +224,7 @@ impl<M: MessageHandle> Live<M> {
         let reason = match result {
             Ok(PublishOutcome::Accepted) => Reason::SUCCESS,
             Ok(PublishOutcome::NoSubscribers) => Reason::NO_MATCHING_SUBSCRIBERS,
-            // These are no results for a single message.
+            // These outcomes are not valid for a single message.
             Ok(PublishOutcome::Each(_) | PublishOutcome::Delay { .. }) => Reason::UNSPECIFIED_ERROR,
             Err(refused) => reason::refused_request(refused),
         };
@@ -235,7 +235,8 @@ impl<M: MessageHandle> Live<M> {
     fn acknowledge(&mut self, cx: &Context, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         while let Some(Answer { packet_id, qos, reason }) = self.inbound.pop_answered() {
             if qos == Qos::AtMostOnce {
-                // A refusal may arrive ahead of the deliveries of earlier messages.
+                // Only a success shows that the earlier messages have reached the edges: a refusal may arrive ahead of
+                // their deliveries.
                 if !reason.is_error() && !self.inbound.has_messages() {
                     self.sequence.left_log();
                 }

@@ -1,4 +1,5 @@
-//! Tells a terminal of recalls on `$carillon/recalled`, and takes the list that it publishes to `$carillon/shown`.
+//! Notifies a terminal of recalls on `$carillon/recalled`, and handles the list of pushes that it still shows, which it
+//! publishes to `$carillon/shown`.
 
 use cluster_proto::{
     PushId,
@@ -20,8 +21,8 @@ const HEAD_LEN_MAX: usize = 8 + RECALLED_TOPIC.len();
 const LINE_LEN_MAX: usize = 21;
 
 impl<M: MessageHandle> Session<M> {
-    /// Sends notices of recalls, if the terminal has asked for them. They ignore [`Moment::room`], because they must not
-    /// be dropped, so the caller has to close a connection whose output is over its bound.
+    /// Sends notices of recalls, if the terminal has asked for them. They ignore [`Moment::room`], because they must
+    /// not be dropped, so the caller has to close a connection whose output is over its bound.
     pub fn handle_recalls(&mut self, at: Moment, recalls: &[Recall], out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.extras == Extras::Metadata) else {
             return;
@@ -46,7 +47,8 @@ impl<M: MessageHandle> Live<M> {
         self.extras == Extras::Metadata && publish.topic == SHOWN_TOPIC
     }
 
-    /// Requests the check of a list. Returns the reason code instead if the leader need not be asked.
+    /// Asks the leader which of the pushes in a `$carillon/shown` PUBLISH are recalled. Returns the reason code instead
+    /// if the leader need not be asked.
     #[cold]
     pub(super) fn check_shown(
         &self,

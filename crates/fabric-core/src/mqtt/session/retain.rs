@@ -31,7 +31,8 @@ impl<M: MessageHandle> Session<M> {
         self.handle_retained_after(at, request, PushId(0), result, out);
     }
 
-    /// Like [`Self::handle_retained`] for a page read after the push `after`, which must not overtake older values.
+    /// Like [`Self::handle_retained`], for a page that the leader read after the push `after`. The page is queued
+    /// behind the pushes up to `after`, which may carry older values of its topics.
     pub fn handle_retained_after(
         &mut self,
         at: Moment,

@@ -1,8 +1,9 @@
 //! Writes a new subscription's retained message before the live messages of its topic ([MQTT-4.6.0-5]).
 //!
 //! A live message waits in its place in the queue until the pages of every matching subscription have passed its topic,
-//! and each page is moved ahead of it. Live messages thus keep their order and their bounds. They stop waiting when there
-//! is no leader to ask, or when the queue fills up, because a late retained message is better than a lost live one.
+//! and each page is moved ahead of it. Live messages thus keep their order and their bounds. They stop waiting when
+//! there is no leader to ask, or when the queue fills up, because a late retained message is better than a lost live
+//! one.
 
 use cluster_proto::Message;
 
@@ -10,8 +11,9 @@ use super::Live;
 use crate::mqtt::{action::MessageHandle, deliveries::Waiting, held::Subscriptions, retained::Asks};
 
 impl<M: MessageHandle> Live<M> {
-    /// Below level 8, pages have no position among the pushes. A resumed session learns the level with its first packet,
-    /// but only level 8 resumes retained messages.
+    /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8, from which
+    /// pages have a position among the pushes. A resumed session learns the level only with its first packet, but
+    /// resumed retained messages also imply level 8.
     pub(super) fn keeps_retained_first(&self) -> bool {
         self.sequence.is_supported || self.has_resumed_retained
     }
@@ -43,7 +45,8 @@ impl<M: MessageHandle> Live<M> {
         self.holding_asks().is_some_and(|asks| awaits_later_page(asks, &self.subscriptions, message))
     }
 
-    /// Moves the last page ahead of the live messages that wait, once.
+    /// Moves the last page of retained messages ahead of the live messages that wait for it, unless that is done
+    /// already.
     #[inline]
     pub(super) fn place_retained(&mut self) {
         let Some(asks) = self.asks.as_deref_mut() else { return };
@@ -59,8 +62,9 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Returns whether a queued message waits for a retained one. `behind` counts the retained messages that follow it. If those
-/// have their final place, it must not wait, because the next page is requested only when they are written.
+/// Returns whether a queued live message waits for a retained one. `behind` counts the retained messages that are
+/// queued behind it. Once those have their final place, the live message must not wait, because the next page is
+/// requested only when they are written.
 #[inline(never)]
 pub(super) fn is_held<M: MessageHandle>(
     asks: &Asks,

@@ -4,7 +4,8 @@ use cluster_proto::Qos;
 
 use crate::mqtt::packet::Publish;
 
-/// The most consecutive QoS 0 messages that follow another through the log. The next waits for them, and goes directly.
+/// The most consecutive QoS 0 messages that go through the log only to stay behind an earlier message. The next one
+/// waits for their responses, and is then relayed directly.
 const FOLLOWERS_MAX: u8 = 32;
 
 /// The state that decides the route of a connection's next QoS 0 message.
@@ -18,7 +19,7 @@ pub(super) struct Sequence {
     /// A link was lost while messages were in the log, so their responses may arrive ahead of their deliveries.
     is_interrupted: bool,
     followers: u8,
-    /// The edge has nearly as many messages waiting for their commits as it may.
+    /// Whether the edge is near its limit of uncommitted messages.
     pub(super) is_lane_full: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Keeps the order of deliveries around a push that is dropped because the rules deny it or it is too large (I12).
 //!
-//! If the edge is lost before that drop is committed, the push is still owed, and the next connection may be able to take
-//! it. So later pushes wait for the commit.
+//! If the edge is lost before that drop is committed, the push is still owed, and the next connection may be able to
+//! take it. So later pushes wait for the commit.
 
 use cluster_proto::{DropReason, EdgeMs, Outcome, PushId, PushKind};
 
@@ -24,7 +24,8 @@ impl<M: MessageHandle> Live<M> {
         self.skipped.as_ref().is_some_and(|skipped| skipped.first < push && !push.is_retained())
     }
 
-    /// Drops a push of the terminal's own that is not in the queue any more.
+    /// Reports as dropped a push for the terminal itself that has left the queue. If a later connection could still be
+    /// owed the push, later pushes wait for the commit of that receipt.
     #[cold]
     pub(super) fn skip(
         &mut self,
@@ -62,7 +63,7 @@ impl<M: MessageHandle> Live<M> {
         if is_ruled_out(cx, message.message(), waiting.queued.marked) {
             return Some(DropReason::Refused);
         }
-        // An alias may replace the topic by its turn.
+        // By the time the push is written, a Topic Alias may replace its topic.
         let saved = if self.alias_maximum > 0 { message.message().topic.len() } else { 0 };
         (len_min(cx, message, waiting) - saved > self.packet_len_max as usize).then_some(DropReason::TooLarge)
     }

@@ -227,7 +227,9 @@ impl<M: MessageHandle> Live<M> {
         Ok(())
     }
 
-    /// Changes take effect in the order of their packets, as in the log. After a lost link the responses may not.
+    /// Handles the leader's response to `request`, and completes the pending SUBSCRIBE and UNSUBSCRIBE packets that
+    /// have all their responses. They take effect in packet order, as in the log, even if a lost link has reordered the
+    /// responses.
     pub(super) fn handle_changed(
         &mut self,
         cx: &Context,
@@ -322,9 +324,9 @@ impl<M: MessageHandle> Live<M> {
         self.request_removal(replicated, out);
     }
 
-    /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request fails, the next
-    /// connection repeats it. The filters of a pending SUBSCRIBE are checked again on its response instead, because they
-    /// may be allowed by then, and this request would undo that SUBSCRIBE.
+    /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request fails, the
+    /// next connection repeats it. The filters of a pending SUBSCRIBE are checked again on its response instead,
+    /// because they may be allowed by then, and this request would undo that SUBSCRIBE.
     fn request_removal(&mut self, forbidden: Vec<ActiveSubscription>, out: &mut Vec<Action<M>>) {
         let mut filters = Vec::new();
         for held in forbidden {

@@ -36,7 +36,8 @@ impl<M: MessageHandle> Waiting<M> {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// Only the front is filled, so that a connection has few requests under way and holds few copies.
+    /// Requests the terminal's values if the front of the queue is a template. Later templates wait, so that a
+    /// connection has few outstanding requests and holds few filled messages.
     #[inline]
     pub(super) fn request_values(&mut self, out: &mut Vec<Action<M>>) {
         if let Some(next) = self.deliveries.queue.iter_mut().next()
