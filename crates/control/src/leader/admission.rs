@@ -21,7 +21,8 @@ use super::{
     roster::Roster,
 };
 
-/// `begin_change` is called if the login changes its terminal's user, or registers a client that has a session.
+/// Responds to an edge's login request, at once or after a commit. If the login changes its terminal's user, or
+/// registers a client that has a session, `begin_change` is called to list the terminal's pushes in flight.
 pub(super) fn ask(
     cx: &mut Context,
     roster: &Roster,
@@ -36,7 +37,7 @@ pub(super) fn ask(
         tables.bridge_with(app, terminal).is_none().then_some(admission)
     };
     let refuse = |cx: &mut Context, app, terminal: &TerminalId, issued_at: Option<u64>| {
-        // A login without a date is older than any revocation.
+        // A login without an issue time counts as older than any revocation.
         let shown = denial::ProvenCredential { app, terminal, no: None, issued_at: issued_at.unwrap_or(1) };
         let is_bridge = cx.tables.bridge_with(app, terminal).is_some();
         let reason = denial::reason(&cx.tables, &roster.edges, link, &shown);
@@ -86,7 +87,8 @@ fn is_of_another(tables: &Tables, login: &Login) -> bool {
     login.claimant.take(row.as_ref().map(|row| &row.owner)).is_none()
 }
 
-/// Writes to the log only if the login changes something.
+/// Admits a login unless its terminal belongs to another owner. If the login changes the terminal's owner, attributes
+/// or registration, that is committed first.
 fn check_owner(
     cx: &mut Context,
     roster: &Roster,
@@ -106,7 +108,7 @@ fn check_owner(
         before.tags = cx.tables.own_tags(no, std::mem::take(&mut before.tags));
     }
     let after = before.as_ref().map(|attributes| login.attributes_after(attributes));
-    // The row must outlast the CONNECT that follows, which may open a session.
+    // The owner's row must not expire before the CONNECT that follows, which may open a session.
     let soon_ms = cx.now.wall_ms + UNUSED_OWNER_KEPT_MS / 2;
     let is_recorded = row.is_some_and(|row| {
         row.owner == owner && (before.is_some() || row.unused_at_ms.is_none_or(|at_ms| at_ms > soon_ms))
@@ -114,7 +116,8 @@ fn check_owner(
     if is_recorded && before == after && (before.is_some() || login.registration == Registration::Keep) {
         return admit(cx, &admission);
     }
-    // Without login steps this is a client certificate, and there is no user who could take its id.
+    // Without login steps, the login is by client certificate. No user could take the id, so it needs no recorded
+    // owner.
     if login.registration == Registration::Keep && cx.tables.logins().steps.is_empty() {
         return admit(cx, &admission);
     }
@@ -125,7 +128,8 @@ fn check_owner(
         ended_by_registration(&cx.tables, app, id).filter(|_| login.registration != Registration::Keep)
     };
     if changes_user && let Some((_, binding)) = roster.bound_as(&cx.tables, app, id) {
-        // The connection may have queued pushes for the old alias, and may be the one that renews its token.
+        // Close the current connection: it may have queued pushes for the old alias. It may even be the connection that
+        // is renewing its token with this login.
         roster.shut_out(&mut cx.out, id, binding, UnbindReason::TakenOver);
     }
     let mut body = CommandBody::Login(LoginChange::Admit { login: Box::new(login) });
@@ -138,7 +142,7 @@ fn check_owner(
 pub(super) fn committed(cx: &mut Context, admission: &Admission, result: &Answer) {
     let reason = match result {
         Ok(Applied::Registered { .. } | Applied::Done) => return admit(cx, admission),
-        // The login has revoked its own date together with the previous user's credentials.
+        // Signing out the previous user has also revoked this login's issue time, so use the one that apply returned.
         Ok(Applied::SignedIn { issued_at, .. })
             if cx.tables.is_only_signed_out(admission.app, &admission.terminal, admission.issued_at) =>
         {

@@ -23,7 +23,7 @@ pub(super) enum Oldest {
     Undated(u64),
 }
 
-/// `None` if nothing is due for the periodic task.
+/// Returns the oldest item that is due for `task`, or `None` if there is none.
 pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen: &Seen) -> Option<Oldest> {
     let tables = &cx.tables;
     let push = |push: &PushId| Oldest::Undated(push.0);
@@ -64,7 +64,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         }
         PeriodicTask::EndLostConnections => tables.lost_connections_due().then_some(Oldest::Undated(0)),
         PeriodicTask::ContinueDeferred => tables.deferred_due().map(Oldest::Undated),
-        // Their pushes are in the backlogs of `ReleasePushes` and `ExpirePushes`.
+        // The pushes of these tasks are counted in the backlogs of `ReleasePushes` and `ExpirePushes`.
         PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
         // This task's pushes count as collapsing, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
@@ -73,7 +73,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
     }
 }
 
-/// Returns the oldest due item of a queue whose items are due `after_ms` after their time.
+/// Returns the oldest due item of `queue`. An item is due `after_ms` after the time under which it is queued.
 fn queued(cx: &Context, queue: Queue, after_ms: u64) -> Option<Oldest> {
     let before_ms = cx.now.wall_ms.saturating_add(1).saturating_sub(after_ms);
     cx.tables.earliest(queue, before_ms).map(|at_ms| Oldest::DueAt(at_ms + after_ms))
@@ -93,14 +93,14 @@ fn stream(cx: &Context, feed: Feed) -> Option<Oldest> {
 /// How often the API removes tokens and keys that have expired.
 pub const ACCESS_UPKEEP_EVERY: Duration = Duration::from_secs(30);
 
-/// Remembers how long this leader has had each task's oldest item to do.
+/// Measures how far this leader is behind with each periodic task.
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// When the term began, in monotonic time.
     began_ms: u64,
-    /// By task: the monotonic time before which the leader was not behind.
+    /// For each task, the monotonic time from which its delay is counted. It never decreases.
     behind_since: BTreeMap<&'static str, u64>,
-    /// By task: the item, and the monotonic time.
+    /// For each task whose oldest item is `Undated`: the item's number, and the monotonic time when it was first seen.
     first_seen: BTreeMap<&'static str, (u64, u64)>,
 }
 
@@ -109,7 +109,8 @@ impl Backlog {
         Self { began_ms: now.mono_ms, behind_since: BTreeMap::new(), first_seen: BTreeMap::new() }
     }
 
-    /// For every task, how long its oldest item is overdue. Undated items count from the first call that saw them.
+    /// Returns each task's name, and how long its oldest item is overdue. An `Undated` item counts as due from the
+    /// first call that saw it.
     ///
     /// A delay grows no faster than time passes. So it does not include an outage, a pause, or the time by which a
     /// retention was shortened: no leader could have done the work then.
@@ -122,7 +123,7 @@ impl Backlog {
         let periodic_tasks = PeriodicTask::ALL
             .into_iter()
             .filter_map(|task| Some((task.name()?, oldest(task, cx, settling, seen), task.every_ms())));
-        // The API and the control group do these two, also only on the leader.
+        // The following two tasks are run by the API and the control group, but also only on the leading node.
         let access = queued(cx, Queue::Token, 1)
             .or_else(|| cx.tables.access_due(cx.now.wall_ms).then_some(Oldest::Undated(0)));
         let schedules = cx.tables.schedules_follow().then_some(Oldest::Undated(0));
@@ -140,7 +141,7 @@ impl Backlog {
         tasks.map(overdue).collect()
     }
 
-    /// A step has left no backlog: whatever is found next is new.
+    /// Records that a step has cleared the task's backlog, so that the next item found counts as new.
     pub(super) fn caught_up(&mut self, task: PeriodicTask) {
         task.name().and_then(|task| self.first_seen.remove(task));
     }

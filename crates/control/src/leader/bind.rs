@@ -1,5 +1,5 @@
-//! Handles a Bind, the request with which an edge registers a terminal's CONNECT at the leader. This includes taking over
-//! the terminal's previous connection, on whichever edge it is.
+//! Handles a Bind, the request with which an edge registers a terminal's CONNECT at the leader. This includes taking
+//! over the terminal's previous connection, on whichever edge it is.
 //!
 //! ```text
 //!  Bind ─► the old connection's end logged, if that decides a will or a QoS 2 message
@@ -81,8 +81,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Ends a waiting Bind whose link has closed. Its repetition must not queue behind it: the last connection's Unbind
-    /// would pass, and no takeover would wait for that connection's receipts. If the Unbind has come, the wait is kept.
+    /// Discards the terminal's waiting Bind if its link has closed. Otherwise the edge's repeated Bind would queue
+    /// behind it, the previous connection's Unbind would be handled first, and no takeover would wait for that
+    /// connection's receipts. If that Unbind has already arrived, the waiting Bind is kept.
     fn drop_unlinked(&mut self, key: &Key) {
         if self.queue.get(key).is_some_and(|job| self.roster.edges.on(job.asked.link).is_none())
             && !self.queue.is_opening(key)
@@ -139,7 +140,8 @@ impl Binder<'_> {
     }
 
     /// Returns the reason to refuse the connection, if any. A Bind that has waited is checked again before it is bound.
-    /// `has_place` means that it replaces a connection of the same terminal, and so needs no room in the quota.
+    /// `has_place` means that the connection replaces another of the same terminal, and so needs no room in the app's
+    /// connection quota.
     fn refusal(
         &self,
         BindRequest { link, bind, ordered, .. }: &BindRequest,
@@ -170,8 +172,9 @@ impl Binder<'_> {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
     }
 
-    /// Takes over a connection that only the event stream records: after a leader change, its edge has not resumed, or
-    /// its end is not committed. Its events must precede the new connection's. Returns the binding to wait for.
+    /// Takes over a previous connection that has no binding but is still open in the event stream, because its edge has
+    /// not resumed since a leader change, or its end is not committed. The old connection's events must precede the new
+    /// one's. Returns the binding whose end the Bind must wait for, if any.
     fn take_over_unreported(&mut self, (app, terminal): &Key, by: NodeId) -> Option<Binding> {
         let open = self.cx.tables.open_connection(*app, terminal).filter(|open| open.edge != by)?;
         let edge = self.roster.edges.get(open.edge).filter(|edge| edge.incarnation == open.incarnation)?;
@@ -179,8 +182,9 @@ impl Binder<'_> {
         (!edge.told || self.take_over(*app, terminal, old)).then_some(old)
     }
 
-    /// Closes the connections of a resuming edge whose sessions are being opened for others. The orders must precede
-    /// `Resumed`: apply ignores the `Begin` of such a connection, which would still write the push at `Committed`.
+    /// Asks a resuming edge to close each connection whose session is being opened for a newer connection. These
+    /// requests must precede `Resumed`: apply ignores a QoS 2 `Begin` from a replaced connection, but the edge would
+    /// still write the push when it receives `Committed`.
     pub(super) fn close_replaced(&mut self, edge: NodeId) {
         if self.cx.tables.level() < Level::V0_4 {
             return;
@@ -217,7 +221,7 @@ impl Binder<'_> {
             let is_complete = listing.is_complete();
             self.queue.continue_listing(key, listing);
             if is_complete {
-                // The deliveries to repeat may have changed meanwhile.
+                // Open the session again, because its unacknowledged deliveries may have changed during the listing.
                 self.open_again(key);
             }
         } else if self.queue.advance(key) {
@@ -234,7 +238,7 @@ impl Binder<'_> {
             return self.readmit(key, next);
         };
         let incarnation = edge.incarnation;
-        // `begin` has just checked this for an admitted Bind.
+        // In `Stage::Admitted`, `begin` has just called `awaits_end`.
         if job.stage != Stage::Admitted && self.awaits_end(&job.asked, no) {
             return self.start_over(key);
         }
@@ -250,8 +254,8 @@ impl Binder<'_> {
                 return self.queue.wait_for_loss(key, loss);
             }
         }
-        // The last connection's SUBSCRIBE may be creating a session, and a leader without a lease may have a successor that
-        // has created one.
+        // A session may exist although these tables lack it: the previous connection's SUBSCRIBE may be creating one,
+        // and if this leader's lease has ended, a newer leader may have created one.
         let may_have_session = self.roster.edges.may_have_successor(self.cx.now)
             || is_newer_than_log(&self.cx.tables, &job.asked.bind)
             || self.lanes.is_changing(key)
@@ -316,8 +320,8 @@ impl Binder<'_> {
             Ok(_) | Err(Full | TooLarge | DiskFull | OldClusterRuns) => {
                 self.refuse(key, RefuseReason::Unavailable);
             }
-            // The session may still be opened. The Bind stays under way until that is decided, so that the end of its
-            // connection is logged and no other Bind begins.
+            // `OpenSession` may still be committed. The Bind stays in progress until a later entry is applied, so that
+            // the end of its connection is logged and no other Bind begins.
             Err(_) => {
                 let waiting = Waiting::Bind(key.0, key.1.clone());
                 self.cx.out.propose_until_applied(Command::own(CommandBody::Nothing), waiting);
@@ -325,8 +329,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Returns whether a registration, deletion or sign-out has ended the number or the session that was opened. Its hint
-    /// may have come before this answer, and found no binding to close.
+    /// Returns whether `OpenSession` must be proposed again, because a registration, deletion or sign-out has since
+    /// removed the terminal number or the session that it returned. The hint of that change may have arrived before
+    /// this result, and found no binding to close.
     fn must_reopen(&self, key: &Key, no: TerminalNo, session: Option<SessionId>) -> bool {
         let tables = &self.cx.tables;
         let has_lost_number = tables.terminal_no(key.0, &key.1) != Some(no);
@@ -345,7 +350,8 @@ impl Binder<'_> {
     fn open_again(&mut self, key: &Key) {
         let resumes = self.queue.get(key).is_some_and(|job| !job.asked.bind.clean_start);
         match self.cx.tables.terminal_no(key.0, &key.1) {
-            // A retry would do no work, and take the place of another terminal's session write.
+            // Deferred work is still settling the terminal's pushes. Until then a retry would achieve nothing, and
+            // would count against the limit on session writes.
             Some(no) if resumes && self.cx.tables.is_cut_off(no) => self.queue.wait_while_cut_off(key, no),
             no => self.open(key, no),
         }
@@ -357,7 +363,8 @@ impl Binder<'_> {
         self.readmit(key, next);
     }
 
-    /// `numbered` is the terminal's number, which may be a temporary one.
+    /// Completes a Bind: binds the connection or refuses it, and then handles the Bind queued behind it. `numbered` is
+    /// the terminal's number, which may be a temporary one.
     fn finish(&mut self, key: &Key, numbered: Option<TerminalNo>, opened: Opened) {
         let Some(job) = self.queue.finish(key) else { return };
         let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
@@ -376,7 +383,8 @@ impl Binder<'_> {
             Stage::Admitted => None,
             _ => self.refusal(&job.asked, old.is_some()),
         };
-        // Too many subscriptions for an old edge. The terminal can resume its session at an upgraded one.
+        // An older edge needs all subscriptions in one frame. If they do not fit, the terminal can resume its session
+        // at an upgraded edge.
         let too_long = (!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable);
         match shut_out.or(too_long) {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
@@ -430,7 +438,8 @@ impl Binder<'_> {
             declined::forget_handed(self.cx, &mut flight, (app, no), &opened.outbound);
         }
         let epoch = self.queue.next_epoch(self.cx.term.number);
-        // A temporary number counts only with a session: without one, it may be assigned to another client.
+        // Bind under a temporary number only if there is a session: without one, the number may be given to another
+        // client.
         let no = numbered.filter(|no| opened.session.is_some() || no.is_registered());
         let who = no.map_or_else(|| Who::Named(app, terminal.clone()), Who::Numbered);
         // The terminal was registered, or got a temporary number, since it was bound: one terminal, one binding (I6).
@@ -439,7 +448,8 @@ impl Binder<'_> {
         {
             self.shares.member_rebound(self.cx, temporary, false);
         }
-        // Also without a session: the client's next session gets the temporary number of its last.
+        // This is needed even without a session, because the client's next session gets the same temporary number as
+        // its last.
         if let Some(no) = numbered {
             self.shares.member_rebound(self.cx, no, opened.present);
         }
@@ -464,7 +474,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the deliveries that a session resumes as in flight, and returns those that its connection is to repeat.
+    /// Records the unacknowledged deliveries of a resumed session as in flight, and returns those that the new
+    /// connection must resend.
     fn resume_deliveries(&mut self, no: TerminalNo, mut outbound: Vec<Outbound>) -> Vec<Outbound> {
         outbound.retain_mut(|Outbound { push, target, stage, .. }| {
             if *stage == OutboundStage::Received || push.is_retained() {
@@ -486,13 +497,15 @@ impl Binder<'_> {
     }
 }
 
-/// Returns whether the credential may be that of a user who signed in under a later leader. A commit proves that there
-/// is no such leader, and so that the tables hold no pushes of the previous user.
+/// Returns whether the credential was issued after the last applied entry, so that its user may have signed in under a
+/// newer leader. The Bind then needs a commit, which proves that there is no such leader, and so that the tables hold
+/// no pushes of the previous user.
 fn is_newer_than_log(tables: &Tables, bind: &Bind) -> bool {
     bind.credential_issued_at > tables.true_ms(tables.applied().at_ms) / 1_000
 }
 
-/// Returns the command for this CONNECT, or `None` if it has no will, no session expiry and no earlier session.
+/// Returns the command that opens the session for this CONNECT, or `None` if the CONNECT has no will and no session
+/// expiry, and no earlier session can exist.
 fn session_change(
     tables: &Tables,
     job: &Job,
@@ -540,7 +553,8 @@ fn turn_away(
     out.refuse(asked.link, asked.request, reason);
 }
 
-/// Replies to a successful Bind, with subscriptions sent ahead if `in_parts`. See also [`SessionReplyBody::Rebound`].
+/// Replies to a successful Bind. If `in_parts`, subscriptions beyond `SUBSCRIPTIONS_PER_PART_MAX` are sent in separate
+/// frames first. With `leftovers`, the reply is [`SessionReplyBody::Rebound`].
 fn answer(
     out: &mut Output,
     asked: &BindRequest,

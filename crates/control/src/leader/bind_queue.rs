@@ -1,7 +1,8 @@
 //! Tracks the Binds (CONNECT requests from edges) in progress, and what each one waits for.
 //!
 //! A terminal has one Bind in progress, and at most one waiting behind it. A newer Bind replaces the waiting one, which
-//! is refused as stale. When the loss of an edge ends many waits at once, the Binds continue at 64 per turn of the actor.
+//! is refused as stale. When the loss of an edge ends many waits at once, the Binds continue at 64 per turn of the
+//! actor.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -60,15 +61,17 @@ pub(super) struct Job {
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
     /// The epoch of the old binding, once its edge has confirmed closing it.
     pub(super) taken_over: Option<Epoch>,
-    /// Whether the wait timed out while this Bind's own edge may still send receipts of the last connection.
+    /// Whether the wait timed out while this Bind's own edge may still send receipts of the terminal's previous
+    /// connection.
     pub(super) overlaps: bool,
     /// Whether a wait for any edge has timed out.
     pub(super) has_timed_out: bool,
-    /// The last of the [losses](super::losses) that must be applied first, once the Bind waits for them.
+    /// The number of the last [loss command](super::losses) that must be applied before this Bind continues. `None`
+    /// until the Bind has had to wait for one.
     pub(super) loss: Option<LossNo>,
     /// The subscriptions of a large session that have been read so far.
     listing: Option<Box<Listing>>,
-    /// Whether the terminal's cut-off has just ended, so that `OpenSession` must be proposed again.
+    /// Whether deferred work may just have settled the terminal's pushes, so that `OpenSession` must be proposed again.
     is_freed: bool,
     deadline_ms: u64,
 }
@@ -77,7 +80,7 @@ pub(super) struct Job {
 pub(super) enum Stage {
     /// Just admitted, with nothing to wait for.
     Admitted,
-    /// The old edge was asked to close this binding.
+    /// The old connection's edge, `from`, was asked to close the binding with this epoch.
     TakingOver { from: NodeId, epoch: Epoch },
     /// The old edge lost its link before it responded. The Bind starts over, because it may have to be postponed.
     Interrupted,
@@ -88,7 +91,7 @@ pub(super) enum Stage {
     Opening(Option<(Who, Epoch)>),
 }
 
-/// The receipts and publishes of one edge.
+/// How far one edge's receipts and publishes have been committed.
 #[derive(Debug, Default)]
 struct Progress {
     applied: u64,
@@ -120,11 +123,11 @@ pub(super) struct BindQueue {
     going_on: VecDeque<Key>,
     /// The Binds whose sessions cannot be resumed until deferred work has settled their terminals' pushes.
     cut_off: BTreeMap<TerminalNo, Key>,
-    /// The Binds that wait until this loss and all before it are applied.
+    /// The Binds that wait for loss commands to be applied, by the number of the last command that each needs.
     after_losses: BTreeMap<LossNo, Vec<Key>>,
-    /// The progress of each edge, from its greeting until its incarnation ends.
+    /// The progress of each edge, from its `Hello` until its incarnation ends.
     receipts: BTreeMap<NodeId, Progress>,
-    /// The monotonic time until which session writes count as queued.
+    /// The monotonic time until which takeovers do not time out, because session requests were recently held back.
     sessions_wait_until_ms: u64,
     epoch_counter: u64,
 }
@@ -158,7 +161,8 @@ impl BindQueue {
         None
     }
 
-    /// Starts a Bind, and returns whether it need not wait. `old` is the binding that its edge was asked to close.
+    /// Starts a Bind, and returns whether it can continue at once. `old` is the terminal's previous binding, if the
+    /// Bind must wait for an edge to close it.
     pub(super) fn begin(&mut self, now: Now, key: &Key, asked: BindRequest, old: Option<Binding>) -> bool {
         let (edge, seq) = asked.own_receipts();
         let stage = match old {
@@ -218,7 +222,8 @@ impl BindQueue {
         Some(key)
     }
 
-    /// Returns whether the wait of a Bind is over. If not, it gets another turn when the awaited commands are applied.
+    /// Returns whether a Bind's wait is over. A Bind that still waits for receipts is queued again once they are
+    /// applied.
     pub(super) fn advance(&mut self, key: &Key) -> bool {
         let Some(job) = self.jobs.get_mut(key) else { return false };
         let Stage::AwaitingReceipts(waits) = &job.stage else { return std::mem::take(&mut job.is_freed) };
@@ -238,7 +243,7 @@ impl BindQueue {
         }
     }
 
-    /// Gives an opening Bind another turn, in which it continues a [`Listing`].
+    /// Stores the [`Listing`] of a Bind, and queues the Bind for another turn unless the listing is complete.
     pub(super) fn continue_listing(&mut self, key: &Key, listing: Box<Listing>) {
         if let Some(job) = self.jobs.get_mut(key) {
             self.going_on.extend((!listing.is_complete()).then(|| key.clone()));
@@ -251,7 +256,7 @@ impl BindQueue {
         self.jobs.get_mut(key)?.listing.take_if(|listing| listing.is_complete() == is_complete)
     }
 
-    /// Lets a Bind wait for [`Self::losses_applied`].
+    /// Makes a Bind wait until [`Self::losses_applied`] reaches `loss`.
     pub(super) fn wait_for_loss(&mut self, key: &Key, loss: LossNo) {
         let Some(job) = self.jobs.get_mut(key) else { return };
         if job.stage == Stage::Admitted {
@@ -266,12 +271,12 @@ impl BindQueue {
         self.going_on.extend(std::mem::replace(&mut self.after_losses, later).into_values().flatten());
     }
 
-    /// Lets an opening Bind wait for [`Self::continue_cut_off`].
+    /// Makes a Bind wait while deferred work settles its terminal's pushes. [`Self::continue_cut_off`] ends the wait.
     pub(super) fn wait_while_cut_off(&mut self, key: &Key, no: TerminalNo) {
         self.cut_off.insert(no, key.clone());
     }
 
-    /// Continues the Binds of the terminals that are no longer cut off, or with `None` of all.
+    /// Continues the Binds that waited for deferred work: those of the `freed` terminals, or all if `freed` is `None`.
     pub(super) fn continue_cut_off(&mut self, freed: Option<&TerminalSet>) {
         let keys: Vec<Key> = match freed {
             Some(freed) => freed.iter().filter_map(|no| self.cut_off.remove(&no)).collect(),
@@ -315,7 +320,8 @@ impl BindQueue {
         !self.going_on.is_empty()
     }
 
-    /// Records that the log has so many session writes that further ones are queued.
+    /// Records that session requests are being held back because too many session writes are uncommitted. This extends
+    /// the waits of takeovers.
     pub(super) fn sessions_wait(&mut self, now: Now) {
         self.sessions_wait_until_ms = now.mono_ms + TAKEOVER_WAIT_MS;
     }
@@ -357,7 +363,8 @@ impl BindQueue {
         self.receipts.entry(node).or_default();
     }
 
-    /// `applied` may be lower than before, because a new incarnation numbers its receipts from the start.
+    /// Resets an edge's progress for a new link. `applied` is the sequence number of its last applied receipts. It may
+    /// be lower than before, because a new incarnation numbers its receipts from the start.
     pub(super) fn edge_welcomed(&mut self, node: NodeId, applied: u64) {
         let progress = self.receipts.entry(node).or_default();
         (progress.applied, progress.publishes) = (applied, PublishLane::default());

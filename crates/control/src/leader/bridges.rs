@@ -26,7 +26,7 @@ pub(super) struct Bridges {
     told: (Vec<(Placed, BridgeSetup)>, BTreeSet<LinkId>),
     /// The latest report of each bridge.
     reports: BTreeMap<TerminalId, BridgeReport>,
-    /// For each bridge and kind of loss: the count that was logged, and when.
+    /// For each bridge and kind of loss: the count in the last warning, and the log time of that warning.
     logged: BTreeMap<TerminalId, BTreeMap<Loss, (u64, u64)>>,
 }
 
@@ -52,7 +52,8 @@ impl Bridges {
         self.places.iter().map(place).collect()
     }
 
-    /// Proposes what the tables lack. Edges repeat their reports, so no answer is awaited.
+    /// Stores an edge's bridge reports, and proposes those that would change the tables. Edges repeat their reports, so
+    /// a failed proposal is not retried.
     pub(super) fn record(&mut self, cx: &mut Context, reports: Vec<BridgeReport>) {
         let bridges = cx.tables.bridges().unwrap_or_default();
         for report in
@@ -68,7 +69,8 @@ impl Bridges {
         }
     }
 
-    /// Logs the counts that have risen. A new leader logs each count once.
+    /// Warns about each of a bridge's loss counts that has risen since the last warning. A new leader warns about each
+    /// count once.
     fn log_losses(&mut self, cx: &Context, bridge: &Bridge) {
         let logged = self.logged.entry(bridge.terminal.clone()).or_default();
         let now_ms = cx.now.wall_ms;
@@ -85,7 +87,7 @@ impl Bridges {
         }
     }
 
-    /// Forgets removed bridges, and does not show a bridge as connected while its edge is silent.
+    /// Forgets removed bridges, warns about losses, and marks a bridge as in trouble while its edge is not live.
     fn refresh(&mut self, cx: &Context, edges: &Edges, bridges: &[Bridge]) {
         let exists = |terminal: &TerminalId| bridges.iter().any(|it| it.terminal == *terminal);
         self.reports.retain(|terminal, _| exists(terminal));
@@ -104,7 +106,8 @@ impl Bridges {
     pub(super) fn tick(&mut self, cx: &mut Context, edges: &Edges) {
         let Some(bridges) = cx.tables.bridges() else { return };
         self.refresh(cx, edges, &bridges);
-        // A bridge without a place is stopped, by edges of every release, and keeps its sessions.
+        // During a pause, no bridge is assigned an edge. Edges of every version then stop it, and it keeps its
+        // sessions.
         let is_paused = cx.tables.is_outbound_paused();
         // A silent edge may still be running a bridge until it is declared dead.
         if !is_paused && !edges.all_live() {

@@ -19,7 +19,8 @@ use super::{
     quotas::AppQuotas,
 };
 
-/// The leader responds to heartbeats only this long after a confirmation, so an isolated leader renews no lease.
+/// The leader responds to heartbeats only for this long after a quorum has last confirmed it, so that an isolated
+/// leader renews no lease.
 pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() as u64;
 
 #[derive(Debug)]
@@ -82,7 +83,8 @@ impl Cluster {
         if level != self.agreed.0 {
             edges.iter().for_each(|(node, _)| self.tell_level(cx, edges, quotas, node));
         }
-        // Compared by identity, because an edge that was welcomed since may have settings that were taken back.
+        // Compare pointers, not values: if a change was reverted, an edge that linked in between has the reverted
+        // settings.
         let before = std::mem::replace(&mut self.settings, cx.tables.shared_settings());
         if !Arc::ptr_eq(&before, &self.settings) {
             for (link, _) in edges.welcome_links().filter(|(_, level)| *level >= Level::V0_4) {
@@ -121,7 +123,8 @@ impl Cluster {
     /// Sends each live edge the addresses to which it can redirect terminals, if they have changed.
     pub(super) fn tell_peers(&mut self, out: &mut Output, edges: &Edges) {
         let takes_terminals = |edge: &Edge| edge.takes_terminals() && !edge.addresses.mqtt.is_empty();
-        // Older edges do not report their listener's kind. It is nearly always TCP, and every edge is sent it.
+        // Older edges neither report nor understand listener kinds. They are sent each edge's MQTT address, which is
+        // nearly always for TCP.
         let first = |edge: &Edge| (ListenerKind::Tcp, edge.addresses.mqtt.clone());
         let all: Vec<(NodeId, _, Vec<_>)> = edges
             .iter()

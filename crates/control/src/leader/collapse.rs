@@ -1,12 +1,12 @@
 //! Applies collapse keys, with which a push replaces older pushes that have not been sent yet.
 //!
-//! Only the leader knows which terminals have an older push in flight. It therefore decides for which terminals that push
-//! is replaced at once, and for which the edge must be asked first. The tables record the remaining work and the open
-//! requests, so periodic tasks can find both again.
+//! Only the leader knows which terminals have an older push in flight. It therefore decides for which terminals that
+//! push is replaced at once, and for which the edge must be asked first. The tables record the remaining work and the
+//! open requests, so periodic tasks can find both again.
 //!
-//! A terminal that is still pulling its backlog counts as having the push in flight, because its pulls continue while the
-//! command is being committed. A terminal that connects during that time waits at the first push that may be replaced. It
-//! thus waits only for proposals made earlier, never for later ones.
+//! A terminal that is still pulling its backlog counts as having the push in flight, because its pulls continue while
+//! the command is being committed. A terminal that connects during that time waits at the first push that may be
+//! replaced. It thus waits only for proposals made earlier, never for later ones.
 
 use cluster_proto::{PushId, TerminalSet};
 use raft_store::{Command, CommandBody, ProposeError};
@@ -32,8 +32,9 @@ pub(super) fn begin(cx: &mut Context, flight: &InFlightPushes<'_>, withheld: &mu
     propose(cx, flight, withheld, by, &[]);
 }
 
-/// Starts the collapses that are marked in the tables but whose hint or proposal was lost, also by an earlier leader.
-/// Dispatch starts those of later pushes. Reads the oldest `limit` marks, and returns whether to read more at once.
+/// Starts the collapses that the tables list as unfinished, because a hint or proposal of this or an earlier leader was
+/// lost. Reads the oldest `limit` of them, and skips the pushes after `dispatched`, whose collapses dispatch starts.
+/// Returns whether to read more at once.
 pub(super) fn begin_marked(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,
@@ -48,7 +49,8 @@ pub(super) fn begin_marked(
     is_full && marked.iter().any(|by| withheld.is_collapsing(*by))
 }
 
-/// Proposes one part. `before` lists the pushes still withheld for an earlier proposal whose outcome is unknown.
+/// Proposes the next part of the collapse by push `by`. `before` lists the pushes that are still withheld for an
+/// earlier proposal whose outcome is unknown.
 fn propose(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,
@@ -81,7 +83,7 @@ fn propose(
     }
 }
 
-/// Handles the result of proposing one part. Returns the pushes that were withheld for it.
+/// Handles the result of proposing one part of the collapse by push `by`. Returns the pushes that were withheld for it.
 pub(super) fn answered(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,

@@ -1,7 +1,7 @@
 //! Keeps the tables' set of connected terminals up to date, from level 9 on.
 //!
-//! A terminal gets its first page, and so its first push, only once it is in that set. One command is under way at a time,
-//! and takes all changes since the last, so a storm of connects costs few log entries.
+//! A terminal gets its first page of pending pushes, and so its first push, only once it is in that set. One command is
+//! under way at a time, and contains the changes since the previous one, so a storm of connects costs few log entries.
 
 use cluster_proto::{Level, TerminalNo, TerminalSet, rows::ConnectedRow};
 use raft_store::{Command, CommandBody};
@@ -14,7 +14,8 @@ use super::{
 
 /// The most rows in which one command adds terminals, and the most in which it removes some. Apply rewrites each row.
 const ROWS_MAX: usize = 1_024;
-/// The same for terminals. Each costs apply one bit, and the leader a few lookups.
+/// The most terminals that one command adds, and the most that it removes. Each costs apply one bit, and the leader a
+/// few lookups.
 const CHANGES_MAX: usize = 32 * 1_024;
 
 #[derive(Debug)]
@@ -23,16 +24,18 @@ pub(super) struct Connected {
     recorded: TerminalSet,
     to_add: TerminalSet,
     to_remove: TerminalSet,
-    /// The terminals that may be past their first page, but are not recorded yet: they were connected at the raise to level 9,
-    /// or were reported in a resume. `None` until the first command after that raise, while this holds for all of `to_add`.
+    /// The terminals that may already be live although they are not in the tables' set yet: they were connected when
+    /// the cluster was raised to level 9, or an edge reported them in its resume. `None` until the first command after
+    /// that raise; until then, all of `to_add` counts as such.
     served_early: Option<TerminalSet>,
     /// The terminals that earlier leaders have recorded, and that may be at an edge which has not resumed.
     unreported: TerminalSet,
     /// Whether a terminal that one edge reports may have moved to another under an earlier leader.
     may_have_moved: bool,
-    /// The value that the last command recorded, if its outcome is known.
+    /// The `may_be_replaced` flag in the tables: whether an edge may still report a connection that was replaced on
+    /// another edge. `None` if the last command failed, so that the flag is unknown.
     may_be_replaced: Option<bool>,
-    /// Set while a command is under way, and after a failure until the next tick.
+    /// Whether no command may be proposed: one is under way, or one has failed since the last tick.
     waits: bool,
     has_failed: bool,
 }
@@ -58,7 +61,8 @@ impl Connected {
         (self.recorded.contains(no) && !self.to_add.contains(no)) || tables.level() < Level::V0_4
     }
 
-    /// Returns whether a push to these terminals must wait, because one would get it at once and is not recorded yet.
+    /// Returns whether a push to these terminals must wait, because one of them may be live but is not in the tables'
+    /// set yet.
     pub(super) fn holds_back(&self, tables: &Tables, terminals: &TerminalSet) -> bool {
         let early = self.served_early.as_ref().unwrap_or(&self.to_add);
         !early.is_empty() && tables.level() >= Level::V0_4 && early.intersection_len(terminals) > 0
@@ -71,7 +75,8 @@ impl Connected {
         }
     }
 
-    /// Makes a terminal wait for the next command, even if it is in the set.
+    /// Adds a terminal with the next command even if it is already in the tables' set, so that its pulls wait for that
+    /// commit.
     pub(super) fn add_again(&mut self, no: TerminalNo) {
         self.to_add.insert(no);
     }
@@ -94,7 +99,8 @@ impl Connected {
         }
     }
 
-    /// Returns whether the terminal may be at an edge that has not resumed, which the caller must then log.
+    /// Removes a terminal from `unreported`, and returns whether it was there. If so, it may be at an edge that has not
+    /// resumed, and the caller must log that connection as lost. Unless `is_bound`, it also leaves the tables' set.
     pub(super) fn take_one_unreported(&mut self, no: TerminalNo, is_bound: bool) -> bool {
         let is_unreported = self.unreported.remove(no);
         if is_unreported && !is_bound {
@@ -103,7 +109,8 @@ impl Connected {
         is_unreported
     }
 
-    /// The same for all terminals. `bound` returns those of a set that have a connection.
+    /// Takes all terminals that may be at an edge that has not resumed. Those without a binding leave the tables' set.
+    /// `bound` must return the terminals in its argument that have a binding.
     pub(super) fn take_unreported(&mut self, bound: impl FnOnce(&TerminalSet) -> TerminalSet) -> TerminalSet {
         let unreported = std::mem::take(&mut self.unreported);
         self.to_remove |= &(unreported.clone() - &bound(&unreported));
@@ -120,8 +127,9 @@ impl Connected {
         (has_changes || self.may_be_replaced != Some(false)) && !self.waits && tables.level() >= Level::V0_4
     }
 
-    /// `may_remove`: all that was written to the connections that have ended is logged. The terminals in `staying` are
-    /// not removed yet.
+    /// Proposes the next batch of changes to the tables' set, if there are any. Terminals are removed only if
+    /// `may_remove`, which means that every push written to an ended connection is logged. Those in `staying` are not
+    /// removed yet.
     pub(super) fn propose(
         &mut self,
         cx: &mut Context,
@@ -154,7 +162,8 @@ impl Connected {
         );
     }
 
-    /// Returns the terminals that have joined the set.
+    /// Handles the result of a `RecordConnected`, and returns the terminals that it has added to the set. The changes
+    /// of a failed command are queued again.
     pub(super) fn answered(&mut self, recording: Recording, is_applied: bool) -> TerminalSet {
         let Recording { added, removed, may_be_replaced } = recording;
         self.may_be_replaced = is_applied.then_some(may_be_replaced);

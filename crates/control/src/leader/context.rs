@@ -45,7 +45,7 @@ pub(super) struct Context {
     pub(super) timings: Timings,
     /// A restore or recovery has paused delivery: no terminal is sent anything, and none becomes live.
     pub(super) is_delivery_paused: bool,
-    /// This leader cannot send wakes, and is about to yield to a node that can.
+    /// This leader cannot read the keys for some wakes, and may hand leadership to a node that can.
     pub(super) yields_for_keys: bool,
     live_settings: Live<Settings>,
 }

@@ -1,8 +1,8 @@
 //! Drops the pushes that a terminal has opted out of since their release.
 //!
-//! They are found when the terminal pulls or fetches them, so an opt-out does not have to read anybody's pending pushes.
-//! Those that are in flight are withdrawn from the edge, and dropped unless it has written them. An edge without a link
-//! writes nothing, and gets the withdrawal when it resumes.
+//! Such declined pushes are found when the terminal pulls or fetches them, so an opt-out does not have to read any
+//! pending pushes. Those that are in flight are withdrawn from the edge, and dropped unless it has written them. An
+//! edge without a link writes nothing, and gets the withdrawal when it resumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,32 +23,36 @@ use super::{
     withheld::Withheld,
 };
 
-/// The work of one step of a search. Passing a push in flight costs 1, and 1 more for each this many of its terminals.
+/// The work budget of one step of a `Search`. Each push in flight costs 1, plus 1 for every `STEP_WORK` terminals that
+/// have it in flight.
 const STEP_WORK: u64 = 4_096;
-/// The work of looking a push up in the tables or withdrawing it, plus 1 for each terminal concerned.
+/// The cost against `STEP_WORK` of looking a push up in the tables or withdrawing it. Each terminal concerned adds 1.
 const PUSH_WORK: u64 = 16;
 
-/// Both maps have the terminals by dispatched id.
+/// The pushes that are being withdrawn or dropped because terminals have opted out. Both maps are keyed by the id under
+/// which a push was dispatched.
 #[derive(Debug, Default)]
 pub(super) struct Declined {
-    /// Bounded by the pending pushes. Emptied in the same turn, except while [`Self::settle`] has to wait.
+    /// The drops to propose. Bounded by the pending pushes, and emptied in the same turn unless [`Self::settle`] has to
+    /// wait.
     to_drop: BTreeMap<PushId, TerminalSet>,
-    /// Bounded by the pushes in flight.
+    /// The withdrawals that await an edge's receipt. Bounded by the pushes in flight.
     withdrawn: BTreeMap<PushId, TerminalSet>,
     search: Option<Search>,
     /// The terminals of the next search.
     to_search: TerminalSet,
 }
 
-/// Finds the pushes in flight that some terminals decline. What they are handed meanwhile has passed the opt-outs.
+/// A search for the pushes in flight that `terminals` have opted out of. Pushes that are handed to them during the
+/// search have already been checked against the opt-outs.
 #[derive(Debug)]
 struct Search {
     terminals: TerminalSet,
     /// The pushes up to this one have been searched.
     after: PushId,
     last: PushId,
-    /// By whether the push is ordinary, and its dispatched id: the order of an edge's queues. Bounded by the pushes in
-    /// flight.
+    /// The declined pushes found so far, with their terminals. The key (whether the push is ordinary, and its
+    /// dispatched id) sorts them like an edge's queues. Bounded by the pushes in flight.
     found: BTreeMap<(bool, PushId), TerminalSet>,
 }
 
@@ -77,8 +81,8 @@ impl Search {
     }
 }
 
-/// Removes the declined pushes from the deliveries that a resumed session repeats, so that its first pull settles them. A
-/// QoS 2 exchange is completed, because the terminal may hold its packet id.
+/// Removes the pushes that a terminal has opted out of from the deliveries that its resumed session resends, so that
+/// its first pull settles them. A begun QoS 2 exchange is kept, because the terminal may hold its packet id.
 pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
     if outbound.is_empty() || tables.level() < Level::V0_4 || !tables.may_decline(app, no) {
         return;
@@ -91,8 +95,9 @@ pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbou
     });
 }
 
-/// Forgets that a terminal's earlier connections were handed the declined pushes of its first page, because the tables
-/// record which of them were written. Must be called before the terminal is bound: a pull cannot tell connections apart.
+/// Stops counting as in flight the pushes that a reconnecting terminal has opted out of, among its first page of
+/// pending pushes. The tables record which of them its earlier connections wrote. Must be called before the terminal is
+/// bound, because a pull cannot tell which connection was handed a push.
 pub(super) fn forget_handed(
     cx: &Context,
     flight: &mut InFlightPushes<'_>,
@@ -122,7 +127,8 @@ pub(super) fn forget_handed(
 }
 
 impl Declined {
-    /// Removes such pushes from a terminal's page. [`Self::settle`] must follow.
+    /// Removes the pushes that a terminal has opted out of from its page, and queues them to be dropped.
+    /// [`Self::settle`] must follow.
     pub(super) fn filter_page(
         &mut self,
         tables: &Tables,
@@ -148,7 +154,7 @@ impl Declined {
         self.to_drop.entry(push).or_default().insert(no);
     }
 
-    /// Has [`Self::step`] withdraw the pushes in flight that these terminals decline.
+    /// Queues a search, in which [`Self::step`] withdraws the pushes in flight that these terminals have opted out of.
     pub(super) fn search_for(&mut self, roster: &Roster, terminals: &TerminalSet) {
         self.to_search |= &roster.bound_among(terminals);
     }
@@ -188,7 +194,8 @@ impl Declined {
         self.search = Some(search);
     }
 
-    /// Returns the terminals that decline a push which their resuming edge has reported. The caller must withdraw it.
+    /// Returns the terminals of a resuming edge that have opted out of a push that it has reported in flight. The
+    /// caller must withdraw the push from them.
     pub(super) fn check_reported(
         &mut self,
         tables: &Tables,
@@ -205,7 +212,8 @@ impl Declined {
         Some(targets)
     }
 
-    /// Handles committed receipts. [`Self::settle`] must follow.
+    /// Queues drops for the withdrawn pushes that these committed receipts report as not written. [`Self::settle`] must
+    /// follow.
     pub(super) fn receipts_committed(&mut self, receipts: &[Receipt]) {
         if self.withdrawn.is_empty() {
             return;
@@ -226,8 +234,8 @@ impl Declined {
         });
     }
 
-    /// Proposes the drops, once all that may have been written is known: a terminal may have another connection at an
-    /// edge that has not resumed.
+    /// Proposes the queued drops; a push that may have been written is settled as sent instead. Does nothing until all
+    /// possible writes are known, because a terminal may have another connection at an edge that has not resumed.
     pub(super) fn settle(
         &mut self,
         cx: &mut Context,

@@ -6,13 +6,13 @@ use tables::{Standing, Tables};
 
 use super::{edges::Edges, event::LinkId};
 
-/// A credential that a client has proven.
+/// A credential that a client has presented, and that has been verified.
 pub(super) struct ProvenCredential<'a> {
     pub(super) app: AppId,
     pub(super) terminal: &'a TerminalId,
-    /// The number in a credential of this cluster.
+    /// The terminal number in the credential, if this cluster issued it.
     pub(super) no: Option<TerminalNo>,
-    /// Seconds since the epoch; 0 for an anonymous client.
+    /// The issue time, in seconds since the Unix epoch; 0 for an anonymous client.
     pub(super) issued_at: u64,
 }
 

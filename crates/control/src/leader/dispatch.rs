@@ -50,13 +50,15 @@ pub(super) struct Dispatch {
     /// Every hint up to this push has arrived or is lost. A rescan stops here: later pushes would overtake the QoS 0
     /// messages between them, which are in no table.
     hinted: PushId,
-    /// Hints up to this push may name terminals for which it has since been cancelled, or that have opted out.
+    /// The hints up to this push may list terminals for which the push has since been cancelled, or that have opted
+    /// out.
     outdated: PushId,
-    /// Terminals that were bound while the hints up to a push were on their way. Their old session may have ended since
-    /// those hints were made. Only the second set grows, so that the first is forgotten even under steady load.
+    /// The terminals that were bound while hints were still queued, in two sets, each with the last push of those
+    /// hints. The hints may list such a terminal although its old session has ended since. Only the second set grows,
+    /// so that the first can be discarded even under steady load.
     bound_early: [(PushId, TerminalSet); 2],
-    /// The items to send between a push and the next, in the order of that push. Bounded by the commands and requests
-    /// that edges may have outstanding.
+    /// The items that wait for dispatch, each with the push that it must follow, sorted by that push. Bounded by the
+    /// commands and requests that edges may have outstanding.
     following: VecDeque<(PushId, Following)>,
     pub(super) precedence: Precedence,
     pub(super) quiet: QuietGate,
@@ -94,14 +96,16 @@ impl Dispatch {
         }
     }
 
-    /// Notes that a terminal is bound when the tables have the pushes up to `last_push`.
+    /// Records that a terminal has been bound, so that the hints up to `last_push`, the last applied push, are not
+    /// trusted for it.
     pub(super) fn bound(&mut self, no: TerminalNo, last_push: PushId) {
         self.quiet.forget(no);
         self.distrust_hints(&TerminalSet::one(no), last_push);
     }
 
-    /// Notes that the hints up to `last_push` may name these terminals although the tables have settled their pushes as
-    /// unsent, because the terminals were not connected then.
+    /// Marks the hints up to `last_push` as possibly outdated for these terminals: the tables may have settled those
+    /// pushes as unsent, because the terminals were not connected then. Dispatch reads such pushes from the tables
+    /// instead.
     pub(super) fn distrust_hints(&mut self, terminals: &TerminalSet, last_push: PushId) {
         if last_push > self.last {
             let [_, (upto, nos)] = &mut self.bound_early;
@@ -110,7 +114,7 @@ impl Dispatch {
         }
     }
 
-    /// Notes that the hints up to `last_push` may precede an opt-out whose own hint is lost.
+    /// Marks all hints up to `last_push` as possibly outdated, because the hint of a later opt-out was lost.
     pub(super) fn distrust_all_hints(&mut self, last_push: PushId) {
         self.outdated = last_push;
     }
@@ -131,7 +135,7 @@ impl Dispatch {
         (push <= self.outdated && !pending.is_empty()) || self.bound_early.iter().any(is_bound)
     }
 
-    /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
+    /// Queues a frame, which [`Dispatcher::send_due`] sends right after `push` is dispatched.
     pub(super) fn send_after(&mut self, push: PushId, link: LinkId, frame: Deliver) {
         self.follow(push, Following::Frame(link, Box::new(frame)));
     }
@@ -147,7 +151,8 @@ impl Dispatch {
         self.follow(position, Following::Answer(link, publisher, answer));
     }
 
-    /// Sends a reply right behind `push`, or at once to an edge that takes none among its deliveries.
+    /// Sends a session reply on the deliver stream, right after `push` is dispatched. An edge below level 8 gets it at
+    /// once, on its session stream.
     pub(super) fn reply_after(
         &mut self,
         cx: &mut Context,
@@ -258,7 +263,8 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// No more hints will arrive for pushes up to `hinted`: those that were lost are read from the tables (I7).
+    /// Dispatches from the tables the pushes up to `hinted` whose hints were lost (I7). No more hints may arrive for
+    /// them.
     pub(super) fn rescan(&mut self, hinted: PushId) {
         self.state.hinted = self.state.hinted.max(hinted);
         self.catch_up();
@@ -284,8 +290,8 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Dispatches a push from the tables, but drops it for the connected terminals that have opted out since its release.
-    /// The search that followed their opt-out found only the pushes in flight.
+    /// Dispatches a push from the tables, but drops it for the connected terminals that have opted out since its
+    /// release. The search that followed their opt-out found only the pushes in flight.
     fn dispatch_late(&mut self, push: &AcceptedPush) {
         if self.state.waits || push.message.kind != PushKind::Identity {
             return self.dispatch(push);
@@ -322,7 +328,8 @@ impl Dispatcher<'_> {
         }
         if push.message.qos == Qos::AtMostOnce {
             self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
-            // A periodic task then finds those whose connections end without a receipt.
+            // Record the push as handed to all bound terminals, so that a periodic task finds those whose connections
+            // end without a receipt.
             self.flight.handed.add(push.head.id(), &self.flight.roster.bound_among(&push.pending));
         }
         if push.collapses {
@@ -330,8 +337,9 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Returns whether a push has expired. The command that expires it lists the terminals that have it in flight, so
-    /// no other may get it once that command can have been built. An edge's estimate of the leader's clock may lag.
+    /// Returns whether a push has expired by the leader's clock. The command that expires it lists the terminals that
+    /// have it in flight, so no other terminal may get it once that command may have been built. The edges cannot
+    /// ensure this, because their estimate of the leader's clock may lag.
     fn has_expired(&self, expires_at_ms: LeaderMs) -> bool {
         expires_at_ms.0 <= self.cx.now.wall_ms
     }
@@ -369,8 +377,9 @@ impl Dispatcher<'_> {
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
     }
 
-    /// Returns the message if it is sent to this edge along with its push. A push without audience is not stored, so it
-    /// cannot be fetched; and best-effort subscribers have no queue that would keep its place during a fetch.
+    /// Returns the message if it must be sent to this edge along with its push, rather than fetched. Small messages
+    /// always are. So are those without an audience, which are not stored, and those for best-effort subscribers, who
+    /// have no queue that would keep the order during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
         let is_shown = || push.shown && self.relay.showing(*app, topic).any(|showing| showing == node);
@@ -444,7 +453,8 @@ impl Dispatcher<'_> {
         parts
     }
 
-    /// Reads the stored push only for a topic push in an app with quiet hours.
+    /// Returns whether a push must wait for the end of its terminals' quiet hours. Reads the stored push only for a
+    /// topic push in an app with quiet hours.
     fn obeys_quiet_hours(&self, app: AppId, kind: PushKind, head: PushHead<LeaderMs>) -> bool {
         !head.is_urgent()
             && self.cx.tables.app_has_quiet_hours(app)

@@ -1,9 +1,9 @@
-//! Moves terminals between edges: off edges that are drained or shutting down, and, in a rebalance, from fuller edges to
-//! emptier ones.
+//! Moves terminals between edges: off edges that are drained or shutting down, and, in a rebalance, from fuller edges
+//! to emptier ones.
 //!
-//! The drain and rebalance orders are in the tables, and the terminals' locations in the roster. Only the pace is kept
-//! here, and a new leader finds its own. An edge that refuses CONNECT, or has an excess in a rebalance, gets `SendAway`
-//! every 200 ms, with a number of terminals and weighted addresses.
+//! The operator's drain and rebalance orders are in the tables, and the terminals' locations in the roster. Only the
+//! rate of moving is kept here, and a new leader determines it anew. An edge that refuses CONNECT, or has an excess in
+//! a rebalance, gets `SendAway` every 200 ms, with a number of terminals and weighted addresses.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ const END_AGAIN_AFTER_MS: u64 = 2_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Drains {
-    /// The orders, as last read from the tables.
+    /// The drain and rebalance orders, as last read from the tables.
     orders: Orders,
     pace: Pace,
     /// The edges that accepted terminals at the last tick.
@@ -48,7 +48,7 @@ struct Rebalance {
 }
 
 impl Drains {
-    /// Reads the orders from the tables, and notifies each edge whose drained state has changed.
+    /// Reads the drain and rebalance orders from the tables, and notifies each edge whose drained state has changed.
     pub(super) fn follow(&mut self, cx: &mut Context, edges: &mut Edges) {
         self.orders = cx.tables.orders();
         let is_suspended = self.is_suspended(edges);
@@ -134,8 +134,8 @@ impl Drains {
         }
     }
 
-    /// Returns whether only drained edges are left, in which case they keep serving terminals. An unlinked edge counts as
-    /// present until it is declared dead, or every leader change would reopen the drained ones.
+    /// Returns whether only drained edges are left, in which case they keep serving terminals. An unlinked edge counts
+    /// as present until it is declared dead, or every leader change would reopen the drained ones.
     fn is_suspended(&self, edges: &Edges) -> bool {
         !edges.iter().any(|(node, edge)| edge.stays() && !self.orders.drains.contains_key(&node))
     }
@@ -149,7 +149,8 @@ impl Drains {
         self.pace.arrived(cx.now.mono_ms, gained.sum());
     }
 
-    /// Returns how many terminals may be sent away now: 0 while an edge is not live, as its own may be moving too.
+    /// Returns how many terminals may be sent away now. This is 0 while any edge is not live, because that edge's
+    /// terminals may be moving too.
     fn allowance(&mut self, cx: &Context, edges: &Edges) -> u64 {
         let allowed = self.pace.allowance(cx.now.mono_ms);
         if edges.all_live() { allowed.min(room(&self.takers).saturating_sub(self.pace.away())) } else { 0 }
@@ -165,7 +166,8 @@ impl Drains {
             let rate = self.orders.drains.get(node).filter(|_| !stops).map_or(0, |order| order.rate);
             wanted.insert(*node, self.within_rate(Some(*node), rate, *terminals));
         }
-        // At least one per edge, so that the terminals that an empty drained edge refuses are also spread by load.
+        // Count at least one terminal per destination, so that the CONNECTs that an empty drained edge refuses are also
+        // redirected by load.
         let coming = leaving.values().sum::<u64>().max(self.takers.len() as u64);
         let to = destinations(edges, &self.takers, coming, 1);
         for (node, count) in divide(self.allowance(cx, edges), &wanted) {
@@ -204,7 +206,8 @@ impl Drains {
         self.rebalance = Some(rebalance);
     }
 
-    /// Returns how many of `wanted` the rate allows in this tick. Only fractions carry over. A rate of 0 is unlimited.
+    /// Returns how many of the `wanted` terminals may be sent away in this tick, at `rate` per second; 0 means
+    /// unlimited. Only a fraction of a terminal carries over to the next tick.
     fn within_rate(&mut self, of: Option<NodeId>, rate: u32, wanted: u64) -> u64 {
         if rate == 0 {
             return wanted;

@@ -1,8 +1,8 @@
 //! Drops a push for terminals that it would otherwise still be owed to: a QoS 0 push for those that are offline, and a
 //! share's QoS 2 message whose holder has lost its session (as sent, if its edge had written it).
 //!
-//! From the decision until its commit the push is [withheld](Withheld) from them, so that nobody receives what the status
-//! calls dropped. A drop that fails is retried.
+//! From the decision until its commit the push is [withheld](Withheld) from them, so that nobody receives what the
+//! status calls dropped. A drop that fails is retried.
 
 use cluster_proto::{DropReason, NodeId, Outcome, link::Receipt};
 
@@ -16,8 +16,9 @@ pub(super) fn propose(cx: &mut Context, withheld: &mut Withheld, drops: Vec<Rece
     cx.out.settle(drops.clone(), Waiting::Dropped(drops));
 }
 
-/// Prepares the receipts of an edge, which drops the QoS 0 pushes that were queued for a closed connection. A terminal
-/// that has reconnected by now is not offline, and may have the push on its new connection.
+/// Filters the `OFFLINE` drops in an edge's receipts, and withholds the pushes of those that remain. An edge drops the
+/// QoS 0 pushes that were queued for a closed connection, but a terminal that has reconnected since is not offline, and
+/// may have the push on its new connection.
 pub(super) fn screen(
     cx: &Context,
     roster: &Roster,
@@ -29,7 +30,8 @@ pub(super) fn screen(
         if item.outcome != OFFLINE {
             return true;
         }
-        // That connection may be at an edge that has not resumed. Once all have, a periodic task drops such pushes.
+        // The terminal may have reconnected to an edge that has not resumed. Once all edges have, a periodic task drops
+        // such pushes.
         if item.push <= cx.term.inherited && !roster.edges.all_told() {
             return false;
         }

@@ -17,31 +17,35 @@ use super::{
     roster::Roster, turns::Turns,
 };
 
-/// How far a stream may exceed its age and size.
+/// How far a receipt or event stream may exceed its limits on age and size.
 pub(super) struct Slack {
     pub(super) ms: u64,
     pub(super) bytes: u64,
 }
 
-/// Within it a stream has no backlog, so that rows are not removed each by a command of its own.
+/// A stream that exceeds its limits by no more than this counts as having no backlog. Otherwise each row might be
+/// removed by a command of its own.
 pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
 
-/// An edge with a working link has sent a receipt within this time.
+/// The longest that an edge with a working link takes to send a receipt.
 pub(super) const RECEIPTS_LAG_MS: u64 = 500;
-/// A deadline waits at most this long for edges, so that one with an unstable link cannot stop all fallbacks.
+/// The longest that a fallback deadline waits for the edges' receipts, so that one edge with an unstable link cannot
+/// stop all fallbacks.
 const EDGES_WAIT_MAX_MS: u64 = 60_000;
-/// The rows of a push with a larger audience are large sets, each of which costs as much as several small rows.
+/// Above this audience size, each row of a push is a large set, and counts as `ROWS_PER_LARGE_SET` rows.
 const LARGE_SETS_FROM: u64 = 1_024;
 const ROWS_PER_LARGE_SET: u64 = 4;
-/// With this weight, the late audiences of a step together read about as many rows as one entry's budget.
+/// How many rows of a step are charged for each row read to resolve a late audience (one that is selected at release,
+/// not at commit). The late audiences of a step then read about as many rows as one log entry may.
 const WEIGHT_OF_RESOLVING: u64 = ROWS_PER_STEP_MAX / STEP_ROWS as u64;
 
-/// Items before this time are due.
+/// Returns the log time before which items are due.
 pub(super) fn due_before_ms(cx: &Context) -> u64 {
     cx.now.wall_ms.saturating_add(1)
 }
 
-/// An app's turn ends before a push for [`expire_costly`].
+/// Returns the command that expires up to `limit` due pushes. For each app, it stops before the first push that needs
+/// [`expire_costly`].
 pub(super) fn expire_pushes(
     cx: &Context,
     flight: &InFlightPushes<'_>,
@@ -54,7 +58,8 @@ pub(super) fn expire_pushes(
     expire(cx, flight, PeriodicTask::ExpirePushes, turns.take(apps, limit as usize, first, rows))
 }
 
-/// Returns an app's first due push and the command that expires it, if its late audience must be resolved for that.
+/// Returns an app's first due push and the command that expires it, if that expiry must resolve an audience that is too
+/// costly for apply.
 pub(super) fn expire_costly(
     cx: &Context,
     flight: &InFlightPushes<'_>,
@@ -67,7 +72,7 @@ pub(super) fn expire_costly(
     expire(cx, flight, PeriodicTask::ExpireCostly, vec![push]).map(|(body, waiting)| (push, body, waiting))
 }
 
-/// Like [`rows_of_resolving`], for the release that the expiry of a push at a local time may have to finish.
+/// Returns [`rows_of_resolving`] if expiring the push must first finish its release at a local time, and otherwise 0.
 fn rows_of_last_release(cx: &Context, push: PushId) -> Option<u64> {
     if cx.tables.expiry_releases(push, cx.now.wall_ms) { rows_of_resolving(cx, push) } else { Some(0) }
 }
@@ -85,23 +90,24 @@ fn expire(
     Some((CommandBody::ExpirePushes { pushes }, Waiting::Expired(task, due)))
 }
 
-/// Estimates from its audience how much of a step's [`ROWS_PER_STEP_MAX`] a push takes.
+/// Estimates from the size of its audience how many of a step's [`ROWS_PER_STEP_MAX`] rows a push uses.
 pub(super) fn rows_of(cx: &Context, push: PushId) -> u64 {
     let audience = cx.tables.counts(push).map_or(0, |counts| counts.audience);
     rows_of_push(audience) * if audience > LARGE_SETS_FROM { ROWS_PER_LARGE_SET } else { 1 }
 }
 
-/// Estimates how much of a step it takes to find the terminals of a push's next wave. Returns `None` if its late audience
-/// is costly.
+/// Estimates how many of a step's rows are used to find the terminals of a push's next wave. Returns `None` if
+/// resolving its audience is too costly for apply.
 pub(super) fn rows_of_resolving(cx: &Context, push: PushId) -> Option<u64> {
     cx.tables.late_audience_rows(push).map(|rows| (rows + cx.tables.zone_rows(push)) * WEIGHT_OF_RESOLVING)
 }
 
-/// A deadline waits for the receipts from before it, or a terminal that acknowledged in time would be handed over.
+/// Returns the command that hands over pushes whose fallback deadline has passed. A deadline first waits for the
+/// receipts from before it; otherwise a terminal that acknowledged in time would be handed over.
 pub(super) fn hand_over(cx: &Context, edges: &Edges, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
     let wait_ms = match edges.longest_silence_ms(cx.now) {
         Some(silence_ms) => silence_ms + RECEIPTS_LAG_MS,
-        // A long time without a leader uses up the wait before any edge can report.
+        // After a long time without a leader, `EDGES_WAIT_MAX_MS` would be over before any edge could report.
         None if edges.are_returning(cx.now) => return None,
         None => EDGES_WAIT_MAX_MS,
     };
@@ -131,7 +137,8 @@ pub(super) fn publish_wills(cx: &Context, turns: &mut Turns, limit: u32) -> Opti
     turns.divide(cx, Queue::Will, due_before_ms(cx), |_| CommandBody::PublishWills { limit })
 }
 
-/// A deleted app waits until all edges have reported their terminals, and its own are disconnected.
+/// Returns the command that removes the next rows of a deleted app. Removal waits until all edges have reported their
+/// terminals, and the app's terminals are disconnected.
 pub(super) fn remove_app(
     cx: &Context,
     roster: &Roster,
@@ -156,7 +163,8 @@ pub(super) fn purge_publishes(cx: &Context, limit: u32) -> Option<CommandBody> {
     Some(CommandBody::PurgePublishes { settled_before_ms, limit })
 }
 
-/// A purge frees at most as many temporary numbers as it may remove pushes. More may have waited for those pushes.
+/// Returns a command that purges no push, but frees the temporary numbers that waited for pushes already purged. One
+/// purge frees at most `limit` numbers, so it may have left some.
 pub(super) fn free_numbers(cx: &Context, limit: u32) -> Option<CommandBody> {
     cx.tables.numbers_due().map(|_| CommandBody::PurgePushes { settled_before_ms: 0, limit })
 }

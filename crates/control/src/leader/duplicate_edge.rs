@@ -6,7 +6,8 @@
 //!                                                       └► loses its link, or is silent: accepted
 //! ```
 //!
-//! Without this, each process would end the other's incarnation, and so disconnect its terminals, several times a second.
+//! Without this, each process would end the other's incarnation, and so disconnect its terminals, several times a
+//! second.
 
 use cluster_proto::{
     Incarnation,
@@ -56,12 +57,13 @@ impl DuplicateEdge {
         self.held.take_if(|process| process.link == link);
     }
 
-    /// Takes the held process, to replace a first process that has lost its link.
+    /// Takes the waiting second process, to replace a first process that has lost its link.
     pub(super) fn take(&mut self) -> Option<Process> {
         self.held.take()
     }
 
-    /// Refuses the held process, because the first one, with incarnation `life`, is alive. Returns the closed link.
+    /// Refuses the waiting second process, if any, because the first one, with incarnation `life`, is alive. Returns
+    /// the closed link.
     pub(super) fn refuse(
         &mut self,
         cx: &mut Context,

@@ -17,7 +17,8 @@ impl Leader {
         let link = process.link;
         match self.roster.edges.get(node) {
             Some(edge) if edge.incarnation != process.hello.incarnation => self.record_loss(node),
-            // Pushes handed to this edge now would be lost without a record. Its next `Hello` learns that it is dead.
+            // The edge's death is being committed, so pushes handed to it now would be lost without a record. The
+            // response to its next `Hello` tells it that it is dead.
             Some(edge) if edge.is_ending => return self.cx.out.close(link),
             _ => {}
         }
@@ -38,7 +39,7 @@ impl Leader {
         self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
     }
 
-    /// Closes a link, and takes nothing more from it.
+    /// Closes a link, and ignores any further frames from it.
     pub(super) fn close(&mut self, link: LinkId) {
         self.cx.out.close(link);
         self.link_closed(link);

@@ -11,9 +11,9 @@
 //! A leader whose tick is a second late restarts every edge's silence timer, because it could not have heard them. A
 //! second process with an edge's id is refused, unless it has the same address or the first announced its shutdown.
 //!
-//! Heartbeats renew an edge's lease only while a quorum confirms the leader. If Raft traffic has not done so for 750 ms,
-//! the actor proposes an empty entry. A confirmation lasts longer than an election, because slow responses may come only
-//! once a second.
+//! Heartbeats renew an edge's lease only while a quorum confirms the leader. If Raft traffic has not done so for 750
+//! ms, the actor proposes an empty entry. A confirmation lasts longer than an election, because slow responses may come
+//! only once a second.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,7 +57,7 @@ pub(super) struct Edge {
     pub(super) addresses: NodeAddresses,
     /// The listeners that the edge has announced. Older edges announce none.
     listeners: Option<Vec<(ListenerKind, String)>>,
-    /// From [`EdgeControl::Served`] on the present link. Empty if all listeners are served.
+    /// Whether the edge serves each listener, from [`EdgeControl::Served`] on the present link. Empty if it serves all.
     served: Vec<(ListenerKind, bool)>,
     /// What the edge serves for ACME, as reported on the present link.
     pub(super) public_tls: PublicTlsReport,
@@ -67,15 +67,16 @@ pub(super) struct Edge {
     /// The peer of the current link, or else of the last one.
     pub(super) caller: Caller,
     pub(super) draining: bool,
-    /// The edge's last report of whether it accepts terminals, updated by the drain orders sent since.
+    /// The edge's last report of whether it accepts terminals, updated by the `Drained` frames sent to it since.
     pub(super) intake: Intake,
     /// The monotonic time at which the edge is declared dead, if it has no link.
     pub(super) lost_at_ms: u64,
     /// The monotonic time of the edge's last control frame.
     heard_ms: u64,
-    /// One lease after the edge last resumed, in monotonic time.
+    /// The monotonic time until which the edge counts as just resumed: one lease after its last resume.
     just_resumed_until_ms: u64,
-    /// From [`EdgeControl::LastPublish`] on the present link. An edge below level 9 does not send it.
+    /// The sequence number of the last publish that the edge queued before it resumed, from
+    /// [`EdgeControl::LastPublish`] on the present link. An edge below level 9 does not send it.
     last_publish: Option<u64>,
     /// The last link on which the edge has asked for recalls.
     watching: Option<LinkId>,
@@ -95,20 +96,21 @@ enum Phase {
     Starting,
     /// The edge is sending its resume.
     Resuming(Resume),
-    /// Its resume is complete, and names these terminals. The leader [restores](super::resume) them in steps.
+    /// The edge's resume is complete, and names these terminals. The leader [restores](super::resume) them in steps.
     Restoring(TerminalSet),
     /// The edge is restored, and receives deliveries.
     Live,
 }
 
-/// What an edge has reported so far. The frames are only stored, so that the heartbeats behind them are not delayed.
+/// What a resuming edge has reported so far. The frames are stored and processed later, so that the heartbeats behind
+/// them are not delayed.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Resume {
     pub(super) bindings: VecDeque<Vec<BindingReport>>,
     pub(super) in_flight: VecDeque<Vec<(PushId, TerminalSet)>>,
     pub(super) filters: VecDeque<FilterDelta>,
     pub(super) shared: Vec<HeldForShare>,
-    /// The numbers in `bindings`.
+    /// The terminal numbers in `bindings`.
     numbers: TerminalSet,
 }
 
@@ -168,13 +170,14 @@ impl Edge {
         now.mono_ms < self.just_resumed_until_ms
     }
 
-    /// Returns whether the edge may have read this frame of its publish lane before it resumed.
+    /// Returns whether the edge may have read the publish with sequence number `seq` from its terminal before it
+    /// resumed.
     pub(super) fn is_publish_backlog(&self, now: Now, seq: u64) -> bool {
         self.last_publish.map_or_else(|| self.has_just_resumed(now), |last| seq <= last)
     }
 
-    /// Returns whether the edge will report the end of each connection that holds a session, unless it is declared dead. One
-    /// below level 9 may have omitted that for a refused CONNECT.
+    /// Returns whether the edge will report the end of each connection that holds a session, unless it is declared
+    /// dead. An edge below level 9 may have omitted that report for a refused CONNECT.
     pub(super) fn will_report_ends(&self, now: Now) -> bool {
         self.speaks(Level::V0_4) || !self.is_live() || self.has_just_resumed(now)
     }
@@ -226,7 +229,7 @@ impl Edge {
         self.link.filter(|_| self.is_live())
     }
 
-    /// Returns the live link if metadata travels with its deliveries.
+    /// Returns the edge's link if the edge is live and wants the pushes' metadata sent with its deliveries.
     pub(super) fn link_with_metadata(&self) -> Option<LinkId> {
         self.watching.filter(|link| self.live_link() == Some(*link) && self.speaks(Level::V0_4))
     }
@@ -236,7 +239,8 @@ impl Edge {
         self.caller.level >= level
     }
 
-    /// Returns whether the edge understands the marks in a push of this kind. An older one reads every mark as QoS 0.
+    /// Returns whether the edge understands the marked targets (`targets_marked`) of a push of this kind. An edge below
+    /// level 8 takes every mark to mean QoS 0, which is right only for topic pushes.
     pub(super) fn knows_marks(&self, kind: impl FnOnce() -> Option<PushKind>) -> bool {
         self.speaks(Level::V0_3) || kind() == Some(PushKind::Topic)
     }
@@ -257,9 +261,9 @@ pub(super) struct Edges {
     links: BTreeMap<LinkId, NodeId>,
     ticked_ms: u64,
     pub(super) losses: Losses,
-    /// Whether this leader has lost contact with a quorum, in which case it greets no edges.
+    /// Whether this leader has lost contact with a quorum, in which case edges cannot link to it.
     cut_off: bool,
-    /// See [`super::Leader::set_lease`].
+    /// The monotonic time until which no other leader can be elected. See [`super::Leader::set_lease`].
     lease_until_ms: u64,
     /// Since when this leader has had a majority, so that edges could link, in monotonic time.
     reachable_since_ms: u64,
@@ -319,7 +323,8 @@ impl Edges {
         self.edges.values().any(Edge::is_restoring)
     }
 
-    /// Returns how long ago the most silent edge was heard, or `None` if an edge may hold receipts from a time without a link.
+    /// Returns the longest time since any edge was last heard. Returns `None` if an edge is not live or has just
+    /// resumed, and so may still have receipts from a time without a link.
     pub(super) fn longest_silence_ms(&self, now: Now) -> Option<u64> {
         self.edges.values().try_fold(0, |longest: u64, edge| {
             let is_steady = edge.is_live() && !edge.has_just_resumed(now);
@@ -358,7 +363,8 @@ impl Edges {
 
     // ------------------------------------------------------------ linking and resuming
 
-    /// Returns the process if it is to be greeted; otherwise it is held as a duplicate.
+    /// Handles a `Hello`, and returns the process if it can be accepted now. If another process with its node id may
+    /// still be running, the new one waits as a duplicate.
     pub(super) fn hello(&mut self, out: &mut Output, process: Process) -> Option<Process> {
         let node = process.hello.edge;
         let Some(edge) = self.edges.get_mut(&node).filter(|edge| edge.may_run_beside(&process)) else {
@@ -372,7 +378,8 @@ impl Edges {
         None
     }
 
-    /// Makes this process the edge. Returns whether it is a new incarnation, which must be committed before the Welcome.
+    /// Accepts this process as the edge with its node id, and closes the edge's previous link. Returns whether it is a
+    /// new incarnation, which must be committed before `Welcome` is sent.
     pub(super) fn greet(&mut self, cx: &mut Context, process: Process) -> bool {
         let Process { link, caller, hello, version } = process;
         let node = hello.edge;
@@ -419,8 +426,8 @@ impl Edges {
 
     /// Sends `Welcome`, after which the edge resumes. Returns the sequence number of its last applied receipts.
     pub(super) fn welcome(&mut self, cx: &mut Context, node: NodeId, link: LinkId) -> Option<u64> {
-        // The edge treats applied commands as successful. So report only those before the first refusal: the edge
-        // resends the later ones if their results were lost.
+        // The edge treats every command reported here as successful. So report only those before the first refusal: the
+        // edge resends the later ones if their results were lost.
         let applied = cx.tables.edge_answered(node);
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
@@ -536,7 +543,7 @@ impl Edges {
 
     // ------------------------------------------------------------ draining and losing edges
 
-    /// Sends `Drained` to each edge whose own state differs from `is_drained`.
+    /// Sends `Drained` to each edge whose drained state differs from what `is_drained` returns for it.
     pub(super) fn set_drained(&mut self, out: &mut Output, is_drained: impl Fn(NodeId) -> bool) {
         for (node, edge) in &mut self.edges {
             let is_drained = is_drained(*node);
@@ -549,7 +556,8 @@ impl Edges {
         }
     }
 
-    /// Returns the edge that has lost its link, and the duplicate process that takes its place.
+    /// Handles a closed link. If it was an edge's current link, returns that edge, and the duplicate process that takes
+    /// its place, if one is waiting.
     pub(super) fn link_closed(&mut self, now: Now, link: LinkId) -> Option<(NodeId, Option<Process>)> {
         let node = self.links.remove(&link)?;
         let edge = self.edges.get_mut(&node)?;
@@ -565,7 +573,8 @@ impl Edges {
         Some((node, edge.duplicate.take()))
     }
 
-    /// Counts all edges as heard, because their frames may be among those that the leader has yet to handle.
+    /// Restarts the silence timer of every linked edge, because its frames may be among those that the leader has yet
+    /// to handle.
     pub(super) fn frames_wait(&mut self, now: Now) {
         for edge in self.edges.values_mut().filter(|edge| edge.link.is_some()) {
             edge.heard_ms = now.mono_ms;
@@ -632,7 +641,8 @@ impl Edges {
     }
 }
 
-/// Records an unexpected end for the health checks. This precedes `EdgeEnded`, after which no leader would repeat it.
+/// Proposes a record of an edge's unexpected end, for the health checks. This must precede `EdgeEnded`, because no
+/// later leader would propose it once that is applied.
 fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
     if edge.stays() && !edge.intake.is_drained && cx.tables.level() >= Level::V0_3 {
         let address = edge.addresses.api.chars().take(ADDRESS_CHARS_MAX).collect();

@@ -37,8 +37,8 @@ pub struct Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub(super) u64);
 
-/// Counts the QoS 0 messages of one link and app that pass through the leader's task. Each has a clone until its frames
-/// are queued.
+/// A reference count of the QoS 0 messages of one link and app that are relayed through the leader's task. Each such
+/// message holds a clone until its frames are queued.
 #[derive(Clone, Debug, Default)]
 pub struct Detour(Arc<()>);
 
@@ -79,7 +79,7 @@ pub enum Event {
     LinkClosed(LinkId),
     /// A push was applied.
     Accepted(Arc<AcceptedPush>),
-    /// Pushes to one terminal each were applied.
+    /// Pushes to a few terminals each were applied. They can be dispatched in bundles.
     Direct(DirectPushes),
     /// A QoS 0 message was applied.
     Relayed(Box<RelayedMessage>),
@@ -154,9 +154,9 @@ impl From<Effect> for Event {
 /// A request from the API. The response, if there is one, is sent on the variant's last channel.
 #[derive(Debug)]
 pub enum Question {
-    /// A terminal has reported these pushes or waves to its inbox as delivered. There is no response.
+    /// A terminal has acknowledged these pushes or waves through its inbox instead of MQTT. There is no response.
     DeliveredByInbox(TerminalNo, Vec<PushId>),
-    /// A terminal's inbox has left out these pushes or waves because of an opt-out. There is no response.
+    /// These pushes or waves were left out of a terminal's inbox, because it has opted out. There is no response.
     DeclinedAtInbox(TerminalNo, Vec<PushId>),
     /// A terminal has used its inbox. There is no response.
     SeenAtInbox(TerminalNo),
@@ -170,8 +170,8 @@ pub enum Question {
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
     /// Cancels these pushes for one terminal.
     LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<Answer>),
-    /// Returns the pushes that these terminals may have received. The caller closes the first channel once it has
-    /// queued the command that changes their users.
+    /// Returns the pushes that these terminals may have received, for a command that changes their users. The caller
+    /// closes the first channel once it has queued that command.
     ChangeUsers(TerminalSet, oneshot::Sender<()>, oneshot::Sender<HandedPushes>),
     /// Returns a terminal's edge, and whether the push may be in flight to that terminal.
     Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
@@ -208,12 +208,12 @@ pub enum Action {
     Deliver(LinkId, Deliver),
     /// Send as [`Deliver::Transient`], or to an older edge on its transient stream; dropped when that is full (QoS 0).
     Transient(LinkId, Transient, Order),
-    /// Drop this once the earlier actions are carried out.
+    /// Drop this `Detour` once the earlier actions are carried out, which marks its QoS 0 message as relayed.
     EndDetour(Detour),
     /// Propose a command, in the order of these actions. The result arrives as [`Event::Applied`].
     Propose(Token, Box<Command>),
-    /// Add the late audience of a push to a command on another thread ([`tables::Tables::with_late_audience`]), and then
-    /// propose that.
+    /// Resolve the audience of a push on another thread, add it to the command
+    /// ([`tables::Tables::with_late_audience`]), and then propose the command.
     ProposeResolved(Token, PushId, Box<CommandBody>),
     /// Close the link. The edge then resumes on a new one.
     Close(LinkId),

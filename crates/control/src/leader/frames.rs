@@ -21,7 +21,8 @@ impl Leader {
         match frame {
             // `Hello` is handled when the link opens.
             EdgeControl::Hello(_) => {}
-            // The actor handles this, because it decides when proposals enter the log.
+            // The actor (the task that drives `Leader`) handles this frame, because it decides when proposals enter the
+            // log.
             EdgeControl::AwaitReceipts(_) => {}
             // The link passes this to `crate::ReportedSettings` instead.
             EdgeControl::Settings(_) => {}
@@ -109,7 +110,7 @@ impl Leader {
                     self.relay.update(cx, &roster.edges, node, delta);
                 }
             }
-            // Among the deliveries, so that no page of retained messages overtakes the SUBACK.
+            // The reply is ordered among the deliveries, so that no page of retained messages overtakes the SUBACK.
             SessionRequestBody::ConfirmFilters => {
                 let reply = SessionReply { request, body: SessionReplyBody::FiltersConfirmed };
                 self.dispatch.reply_after(cx, &roster.edges, self.dispatch.last(), link, reply);

@@ -27,7 +27,8 @@ impl<'a> InFlightPushes<'a> {
         Self { roster, handed, shares }
     }
 
-    /// Returns whether every edge has reported what it holds, and all that was written to other connections is logged.
+    /// Returns whether it is known which terminals may have each push: every edge is live, and the pushes that lost
+    /// connections may have written are logged.
     pub(super) fn is_known(&self) -> bool {
         self.roster.edges.all_live() && self.roster.edges.losses.are_applied()
     }
@@ -37,7 +38,8 @@ impl<'a> InFlightPushes<'a> {
         let is_known = self.roster.edges.all_told();
         let edges = self.roster.by_edge().values();
         let bound = || edges.fold(TerminalSet::new(), |all, edge| all | &edge.bound);
-        // A temporary number may have gone to a share after the client that had it was registered and gave it back.
+        // Exclude shares: a bound client may have given up its temporary number at registration, and a share may have
+        // it now.
         is_known.then(|| bound() - self.shares.numbers())
     }
 
@@ -77,7 +79,7 @@ impl<'a> InFlightPushes<'a> {
             if pending.is_empty() {
                 self.handed.forget(id);
             } else if self.is_known() {
-                // Otherwise a periodic task comes back to it.
+                // While the pushes in flight are unknown, a periodic task withdraws the push later.
                 self.ask_about(cx, id, &pending);
             }
         }
@@ -152,8 +154,8 @@ impl<'a> InFlightPushes<'a> {
     }
 }
 
-/// Returns those of `terminals` whose earlier connections may have written a push, although the tables do not say so. Only
-/// a push from before level 9 has any.
+/// Returns those of `terminals` whose earlier connections may have written `push` without the tables recording it. The
+/// result is empty unless the push is from before level 9.
 pub(super) fn written_without_record(
     cx: &Context,
     handed: &Handed,

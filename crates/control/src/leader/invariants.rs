@@ -2,7 +2,7 @@
 
 use super::Leader;
 
-/// A larger structure is not checked, so that tests with many terminals or pushes stay fast.
+/// The most entries that a structure may have to be checked, so that tests with many terminals or pushes stay fast.
 const CHECKED_MAX: usize = 2_048;
 
 impl Leader {

@@ -266,8 +266,8 @@ impl Lanes {
         }
     }
 
-    /// Returns `Quota` if the disk is nearly full or the app exceeds its rate. A command that only frees space or state
-    /// is never refused.
+    /// Charges a publish to its app's rate, and returns `Quota` if the app exceeds that rate or the disk is nearly
+    /// full. A command that only frees space or state is never refused.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
             PublishBody::Push { message, .. }
@@ -282,9 +282,10 @@ impl Lanes {
             PublishBody::Relay { message, .. } if is_stored(message) || !message.retain => {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
-            // Each of its messages is checked.
+            // `publish_bundle` checks each message of a bundle.
             PublishBody::Bundle(_) | PublishBody::BundleWith(..) => return None,
-            // Application receipts are accepted like those of edges: they are small, and their push is already stored.
+            // None of these is refused. That includes application receipts: like those of edges, they are small, and
+            // their push is already stored.
             PublishBody::Retain { .. }
             | PublishBody::Relay { .. }
             | PublishBody::Mark
@@ -340,7 +341,7 @@ fn is_stored(message: &Message) -> bool {
 }
 
 /// Returns whether a message is from a connection that was replaced before its edge had confirmed its end. Such a
-/// message was never acknowledged, and would be ordered after those of the next connection.
+/// message is refused: it was never acknowledged, and would be ordered after those of the next connection.
 fn is_superseded(
     cx: &Context,
     roster: &Roster,
@@ -382,7 +383,8 @@ pub(super) fn published(
     let Publishing { link, seq, refused, topic, publisher } = publishing;
     delays::announce(cx, edges, (link, seq), result.iter().enumerate());
     await_outcome(cx, &mut dispatch.precedence, publisher, &result);
-    // Match the filters now, as dispatch does: one added just before the PUBLISH may have reached the leader after it.
+    // Match the best-effort filters now, as dispatch does: one that was added just before the PUBLISH may have reached
+    // the leader after it.
     let showing = || topic.iter().flat_map(|(app, topic)| relay.showing(*app, topic));
     match (publisher, &result) {
         (Some(publisher), &Ok(Applied::Relayed { position, is_refused })) => {
@@ -414,7 +416,8 @@ pub(super) fn published(
             let answer = Published { seq, result: Err(RefuseReason::Unavailable) };
             return dispatch.answer_after(last_push, link, publisher, answer);
         }
-        // Without a position, the edge puts the next QoS 0 messages behind all pushes that it has seen.
+        // This response carries no position among the pushes, so the edge orders the publisher's next QoS 0 messages
+        // after all pushes that it has seen. Do the same here.
         (Some(publisher), _) => dispatch.precedence.raise(publisher, cx.tables.applied().last_push),
         (None, _) => {}
     }
@@ -440,8 +443,8 @@ pub(super) fn published(
     cx.out.push(Action::Published(link, Published { seq, result }));
 }
 
-/// A proposal with an unknown outcome may still be committed, though not after a later entry, and its edge need not
-/// send it again. So its publishers count as unanswered until a later entry is applied.
+/// If the outcome of a proposal is unknown, counts its publishers as having an unanswered push until a later entry is
+/// applied. Until then the proposal may still be committed, and its edge need not send it again.
 fn await_outcome(
     cx: &mut Context,
     precedence: &mut Precedence,
@@ -472,7 +475,8 @@ pub(super) fn receipts(
     cx.timings.heard(cx.now.wall_ms, &receipts.items);
     shares.note_unacknowledged(cx, origin.edge, &receipts.items);
     let mut items = receipts.items.clone();
-    // The push stays pending, and the terminal's next connection may be handed it before this commit.
+    // Do not act on `Unacknowledged` at the commit: the push stays pending, and may be handed to the terminal's next
+    // connection before then.
     receipts.items.retain(|item| item.outcome != Outcome::Unacknowledged);
     if cx.tables.level() < Level::V0_4 {
         items.retain(|item| item.outcome != Outcome::Unacknowledged);
@@ -484,8 +488,8 @@ pub(super) fn receipts(
     cx.out.propose(Command { origin: Some(origin), body }, waiting);
 }
 
-/// Acts on committed receipts, and confirms them to the edge. Returns `false` if they were not applied or their link has
-/// closed.
+/// Acts on committed receipts, and confirms them to the edge. Returns `false` if they were not applied or their link
+/// has closed.
 pub(super) fn receipts_committed(
     cx: &mut Context,
     flight: &mut InFlightPushes<'_>,
@@ -497,13 +501,13 @@ pub(super) fn receipts_committed(
         give_up_link(cx, link, result);
         return false;
     };
-    // A push may have been assigned again during the commit.
+    // A share's push may have been assigned again during the commit.
     flight.shares.screen(&mut receipts.items);
     for item in &receipts.items {
         // Every outcome ends the delivery: an edge that has not written a push has discarded it.
         flight.handed.settle(item.push, &item.terminals);
     }
-    // Even if the link has closed: the edge does not repeat what is committed.
+    // Update the shares even if the link has closed, because the edge does not repeat committed receipts.
     flight.shares.receipts_committed(cx, flight.roster, flight.handed, node, receipts);
     if flight.roster.edges.link(node) != Some(link) {
         return false;
@@ -512,10 +516,12 @@ pub(super) fn receipts_committed(
     true
 }
 
-/// A numbered command was not applied. Normally the edge resumes on a new link, and sends its lanes again.
+/// Closes the link of an edge whose numbered command was not applied. Normally the edge then resumes on a new link, and
+/// sends its lanes again.
 ///
-/// That cannot close a gap. A link is closed at its first failure, so a gap on an open link means that the log has lost
-/// commands that the edge saw committed, as after `cluster accept-loss`. The edge must begin a new incarnation.
+/// Resending cannot repair a gap in the sequence numbers. A link is closed at its first failure, so a gap on an open
+/// link means that the log has lost commands that the edge saw committed, as after `cluster accept-loss`. The edge is
+/// then told to begin a new incarnation.
 fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
     if matches!(result, Ok(Applied::Gap(_))) {
         let reason = "the cluster has lost commands that it had confirmed to this edge".to_owned();
@@ -524,8 +530,9 @@ fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
     cx.out.close(link);
 }
 
-/// Returns the current session as the result of a change that was committed under an earlier leader or link. The
-/// original index is unknown. With this later one, a message may arrive both retained and live, but none is missed.
+/// Returns the result for a subscription change that was already committed under an earlier leader or link, from the
+/// current session. The change's own command index is unknown, so the current one is used. A message may then arrive
+/// both as retained and as live, but none is missed.
 fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<Changed> {
     let no = tables.terminal_no(app, terminal)?;
     Some(Changed {
@@ -537,7 +544,8 @@ fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<
     })
 }
 
-/// Returns the command that uses up the number of a refused one, so that its lane has no gap.
+/// Returns the command to propose in place of a refused one. It consumes the sequence number, so that the lane has no
+/// gap.
 fn refusal(cx: &Context, reason: RefuseReason) -> CommandBody {
     if cx.tables.level() >= Level::V0_4 { CommandBody::Refuse(reason) } else { CommandBody::Nothing }
 }

@@ -1,4 +1,5 @@
-//! Collects the connections and refusals that edges report, and writes them to the log in small commands, one at a time.
+//! Collects the connections and refusals that edges report, and writes them to the log in small commands, one at a
+//! time.
 
 use cluster_proto::{
     Level, TerminalNo,
@@ -10,13 +11,13 @@ use raft_store::{Command, CommandBody};
 
 use super::{context::Context, event::Answer, output::Waiting};
 
-/// Records in one command. Each may cost apply two reads from disk, which delay the commands behind it.
+/// The most records in one command. Each may cost apply two reads from disk, which delay the commands behind it.
 const RECORDS_MAX: usize = 256;
-/// Refusals among them, so that they never keep connections out.
+/// The most refusals in one command, so that they always leave room for connections.
 const REFUSALS_MAX: usize = 32;
-/// With 5 ticks a second, this bounds the writes at 5,120 records a second.
+/// The most commands per tick. With 5 ticks a second, this bounds the writes at 5,120 records a second.
 const COMMANDS_PER_TICK_MAX: u32 = 4;
-/// How often the apps' rates are renewed.
+/// How often each app's allowance of records is renewed.
 const RENEWED_EVERY_MS: u64 = 1_000;
 
 /// The connections and refusals that are not in the log yet. They are lost if the leader fails.
@@ -73,7 +74,8 @@ impl Unrecorded {
         self.propose(cx);
     }
 
-    /// A command that failed is not repeated: the log has more important work then.
+    /// Handles the result of a command, and proposes the next if it succeeded. The records of a failed command are
+    /// dropped, because the log then has more important work.
     pub(super) fn answered(&mut self, cx: &mut Context, result: &Answer) {
         let (connections, refusals) = self.proposed.take().unwrap_or_default();
         if result.is_ok() {

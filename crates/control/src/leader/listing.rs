@@ -1,6 +1,6 @@
 //! Reads the subscriptions of a large session in pages, while its CONNECT waits.
 //!
-//! The connection holds the session by then and is not answered yet, so nothing can change them.
+//! By then the connection holds the session but has had no CONNACK, so nothing can change the subscriptions.
 
 use cluster_proto::{SessionId, TerminalNo, limits::SUBSCRIPTIONS_PER_PAGE, link::Subscription};
 use tables::Tables;

@@ -33,7 +33,8 @@ impl Recaller<'_> {
         let _ = reply.send(Err(refusal));
     }
 
-    /// Handles the result of a logout, or retries it. Returns the pushes that are not withheld any more.
+    /// Handles the result of a logout, and retries it if its outcome is unknown. Returns the pushes that are not
+    /// withheld any more.
     pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: Answer) -> Vec<PushId> {
         if let (Err(_), Some(why)) = (&result, out.unknown) {
             // The retries may last as long as an outage, so the caller does not wait for them.

@@ -1,8 +1,8 @@
 //! Sends edges the login configuration, app names, and the changes that take permissions from connected terminals.
 //!
-//! Each version of a user has a serial. The tables keep the serials that the last 4,096 changes voided; an edge that is
-//! further behind disconnects all users. The login steps have one order for the whole cluster, because the app is unknown
-//! until a step has responded.
+//! Each version of a user has a serial number, which a change of that user voids. The tables keep the serials that the
+//! last 4,096 changes voided; an edge that is further behind disconnects all users. The login steps have one order for
+//! the whole cluster, because the app is unknown until a step has responded.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,10 @@ use tables::Tables;
 
 use super::{context::Context, event::LinkId};
 
-/// The most changes of users whose serials are sent unrequested. An edge requests older ones.
+/// The most changes of users whose voided serials the leader sends without being asked. An edge requests older ones.
 const VOIDED_SENT_MAX: u64 = 64;
-/// Each update lists all apps. With more than this many, a change of names alone waits for the next tick.
+/// With more apps than this, a change to the apps waits for the next tick unless logins are in use, because each update
+/// lists all apps.
 const APPS_SENT_AT_ONCE_MAX: usize = 256;
 
 /// A summary of what the edges were last sent, with which changes are detected.
@@ -44,7 +45,7 @@ impl SentToEdges {
         }
     }
 
-    /// Handles the creation, change or deletion of an app.
+    /// Tells the edges that an app was created, changed or deleted. With many apps, this may be left to the next tick.
     pub(super) fn apps_changed(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         if self.apps.len() <= APPS_SENT_AT_ONCE_MAX || cx.tables.login_counts() != LoginCounts::default() {
             self.follow(cx, links);
@@ -70,7 +71,8 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs && level >= Level::V0_3 {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            // An edge assumes a count of 0 only if its keys arrive before any policy, which uses another stream.
+            // An edge assumes that no user was voided only if its keys arrive before any login configuration. The two
+            // use different streams, so send the count with the first configuration.
             let may_lack_count = has_changed && before.counts == LoginCounts::default();
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
@@ -134,7 +136,8 @@ fn tell_logins(cx: &mut Context, link: LinkId, level: Level) {
     cx.out.control(link, LeaderControl::Logins(Box::new(logins), cx.tables.apps()));
 }
 
-/// Returns the serials of the users in the latest changes after `before`, up to `last`.
+/// Returns the serials that the user changes after `before` and up to `last` have voided. Covers only the latest
+/// `VOIDED_SENT_MAX` changes.
 fn voided_since(tables: &Tables, before: u64, last: u64) -> Vec<u64> {
     let first = before.max(last.saturating_sub(VOIDED_SENT_MAX)) + 1;
     (first..=last).filter_map(|ordinal| tables.voided_users(ordinal)).flat_map(|users| users.0).collect()

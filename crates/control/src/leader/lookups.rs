@@ -1,8 +1,8 @@
-//! Serves what edges look up for MQTT clients: the values of templates, and the metadata and recalls that they ask for.
+//! Serves what edges look up for MQTT clients: the values for templates, the metadata of pushes, and recalls.
 //!
-//! Responses are sent in the order in which they were read. So either a push's metadata says that it is recalled, or the
-//! recall reaches the edge afterwards. Metadata travels with deliveries only once the edge has asked for recalls, and only
-//! for pushes that are not recalled, so the same holds for them.
+//! Responses are sent in the order in which they were read. So either a push's metadata says that it is recalled, or
+//! the recall reaches the edge afterwards. This also holds for metadata that is sent with deliveries, because it is
+//! sent only once the edge has asked for recalls, and only for pushes that are not recalled.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::{context::Context, event::LinkId, roster::Roster};
 
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
-    /// The links that wait for a recall after a position.
+    /// The links that wait for new recalls, each with the command index up to which it has them.
     waiting: BTreeMap<LinkId, u64>,
 }
 
@@ -67,7 +67,8 @@ impl Lookups {
     }
 }
 
-/// Returns the tags that each terminal's template uses, with one value for a key.
+/// Returns, for each pair of terminal and push, the terminal's tags that the push's template uses. Each key has only
+/// its first value that is not blank.
 fn template_values(tables: &Tables, all: &[(TerminalNo, PushId)]) -> Vec<Vec<(String, String)>> {
     let keys_of = |push| -> Option<Vec<String>> {
         let message = tables.push(push)?.message;
@@ -84,14 +85,15 @@ fn template_values(tables: &Tables, all: &[(TerminalNo, PushId)]) -> Vec<Vec<(St
     all.iter().map(values).collect()
 }
 
-/// Returns the frame that precedes a delivery of these pushes, whose ids must ascend. The edge looks up what it lacks.
+/// Returns a frame with the metadata of those of `pushes` that are not recalled, to be sent before their delivery. The
+/// ids must ascend. The edge looks up any metadata that it lacks.
 pub(super) fn metadata_frame(tables: &Tables, pushes: impl IntoIterator<Item = PushId>) -> Option<Deliver> {
     let read = |push| Some((push, tables.push_metadata(push).filter(|it| !it.is_recalled)?));
     let all: Vec<(PushId, PushMetadata)> = pushes.into_iter().filter_map(read).collect();
     (!all.is_empty()).then_some(Deliver::Metadata(all))
 }
 
-/// Cuts a page of recalls to the terminals of one edge.
+/// Returns the reply with a page of recalls, limited to the terminals of the edge on `link`.
 fn page_for(roster: &Roster, link: LinkId, upto: u64, recalls: &[(Recall, TerminalSet)]) -> LookupReply {
     let edge = roster.edges.on(link).and_then(|(node, _)| roster.by_edge().get(&node));
     let parts = recalls.iter().filter_map(|(recall, released)| Some((*recall, released & &edge?.bound)));

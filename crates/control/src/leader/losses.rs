@@ -1,4 +1,5 @@
-//! Tracks the commands that log [unreported](super::unreported) deliveries, and holds back what must follow them.
+//! Tracks the loss commands, which log [unreported](super::unreported) deliveries and outages, and holds back the
+//! commands that must follow them.
 //!
 //! The order of proposals is not enough, because an earlier one may fail while a later one succeeds.
 
@@ -16,7 +17,8 @@ pub(super) const BLOCKS_PER_COMMAND: u32 = 32;
 pub(super) struct Losses {
     last: LossNo,
     under_way: BTreeSet<LossNo>,
-    /// Each with the last command that it follows. At most a few for each edge.
+    /// The commands that are held back, each with the number of the last loss command that it must follow. There are at
+    /// most a few for each edge.
     following: VecDeque<(LossNo, Command, Waiting)>,
 }
 
@@ -27,7 +29,7 @@ impl Losses {
         out.propose_until_applied(Command::own(body), Waiting::Loss(self.last));
     }
 
-    /// Proposes a command until it is applied, once all losses so far are.
+    /// Proposes a command once all loss commands so far are applied, and retries it until it is applied itself.
     pub(super) fn propose_after(&mut self, out: &mut Output, body: CommandBody, waiting: Waiting) {
         self.following.push_back((self.last, Command::own(body), waiting));
         self.release(out);
@@ -58,7 +60,7 @@ impl Losses {
     }
 }
 
-/// Splits a set into parts that each span at most so many blocks. No part is empty.
+/// Splits a set into parts that each span at most `blocks` blocks of terminal numbers. No part is empty.
 pub(super) fn split(terminals: TerminalSet, blocks: u32) -> impl Iterator<Item = TerminalSet> {
     let mut left = terminals.into_bitmap();
     std::iter::from_fn(move || {

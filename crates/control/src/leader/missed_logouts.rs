@@ -14,20 +14,23 @@ use tables::Tables;
 
 use super::{declined::Declined, edges::Edges, event::LinkId, output::Output, roster::Roster};
 
-/// Reading the status of a push counts as one more item for each this many terminals of its audience.
+/// Reading the status of a push counts as one more item of a step for every this many terminals in its audience.
 const AUDIENCE_PER_ITEM: u64 = 16 * 1024;
-/// An edge below level 8 needs a frame for each push, and gets only the newest, so that its queue does not overflow.
+/// The most withdrawals that an edge below level 8 is sent. It needs a frame for each push, and gets only the newest,
+/// so that its queue does not overflow.
 const SINGLE_FRAMES_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct MissedLogouts {
-    /// A reported push, and the terminals for which it counts as sent or delivered and whose session has not been read.
+    /// The reported push that is being checked, and the terminals left to check: those for which it counts as sent or
+    /// delivered.
     sent: Option<(PushId, std::vec::IntoIter<TerminalNo>)>,
     found: BTreeMap<PushId, TerminalSet>,
 }
 
 impl MissedLogouts {
-    /// Checks about `items` of the pushes in flight, which it removes. Returns whether that was all.
+    /// Checks about `items` of the reported pushes and their terminals, and removes those pushes from `in_flight`.
+    /// Returns whether the check is complete.
     pub(super) fn step(
         &mut self,
         tables: &Tables,
@@ -76,7 +79,8 @@ impl MissedLogouts {
     }
 }
 
-/// A begun QoS 2 delivery also counts as sent when it expires, but continues ([MQTT-4.3.3-7]).
+/// Returns whether the terminal's session has begun a QoS 2 delivery of `push`. Such a delivery also counts as sent
+/// when it expires, but must continue ([MQTT-4.3.3-7]).
 fn must_be_completed(tables: &Tables, push: PushId, no: TerminalNo) -> bool {
     tables.outbound(no).iter().any(|it| (it.push, it.target) == (push, no) && it.stage.is_begun())
 }

@@ -1,4 +1,4 @@
-//! Makes up for lost hints of registrations, by passing over the clients that are bound without a number, in steps.
+//! Makes up for lost hints of registrations, by scanning in steps the clients that are bound without a number.
 
 use cluster_proto::{AppId, TerminalId};
 use fabric_core::link::Presence;
@@ -8,14 +8,15 @@ const CHECKED_PER_STEP: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct MissedRegistrations {
-    /// Whether a pass must begin, after the one under way. Starting again at once might never reach the last client.
+    /// Whether another scan must begin after the current one. A scan that restarted at once might never reach the last
+    /// client.
     is_due: bool,
-    /// The app at which the pass under way continues, and the last of its clients that was returned.
+    /// The app at which the current scan continues, and the last of its clients that was returned.
     cursor: Option<(AppId, Option<TerminalId>)>,
 }
 
 impl MissedRegistrations {
-    /// Notes that any client may have been registered.
+    /// Schedules a scan, because any client may have been registered without the leader noticing.
     pub(super) fn note(&mut self) {
         self.is_due = true;
     }

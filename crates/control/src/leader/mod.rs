@@ -7,13 +7,13 @@
 //!            Tables (this replica's, applied at least as far as the events report)
 //! ```
 //!
-//! One [`Leader`] exists per term on the leading node, and is dropped when the node loses leadership. It keeps only state
-//! that can be rebuilt. Edges report their terminals and the pushes in flight when they resume, and repeat the requests
-//! whose proposals were pending.
+//! One [`Leader`] exists per term on the leading node, and is dropped when the node loses leadership. It keeps only
+//! state that can be rebuilt. Edges report their terminals and the pushes in flight when they resume, and repeat the
+//! requests whose proposals were pending.
 //!
 //! [`Leader`] only routes events. Its parts are state machines that own their state and do not know the leader. Each
-//! borrows the [`Context`] and the other parts that it needs: as arguments or, for a job of many steps, through a handler
-//! such as [`Binder`].
+//! borrows the [`Context`] and the other parts that it needs: as arguments or, for a job of many steps, through a
+//! handler such as [`Binder`].
 //!
 //! Ordering: one state machine dispatches pushes in push-id order, and has reached [`Dispatch::last`]. A terminal
 //! switches from pulling its backlog to live delivery only when it has been sent every push for it up to that id, so no
@@ -131,8 +131,8 @@ use self::{
     withheld::Withheld,
 };
 
-/// While this many session writes are being committed, further session requests wait. The log is one queue, so every other
-/// command would wait for a whole storm of connects.
+/// While this many commands that open, change or detach a session are being committed, further session requests wait.
+/// The log is a single queue, so otherwise a storm of connects would delay every other command.
 const SESSION_WRITES_MAX: usize = 384;
 
 /// The leader's state for one term. It routes each event to the state machines that it owns.
@@ -149,7 +149,7 @@ pub struct Leader {
     bridges: bridges::Bridges,
     drains: Drains,
     restoring: BTreeMap<LinkId, Restoring>,
-    /// The items of a resume that one step restores.
+    /// The most terminals or pushes that one step of restoring an edge processes.
     resume_step: usize,
     binds: BindQueue,
     postponed: Postponed,
@@ -308,12 +308,13 @@ impl Leader {
             || self.pulls.declined.is_searching()
     }
 
-    /// Returns whether the writes of the session streams should be handled now.
+    /// Returns whether the leader has room for more requests that open, change or detach a session.
     pub fn takes_session_requests(&self) -> bool {
         self.cx.out.session_writes() < SESSION_WRITES_MAX
     }
 
-    /// Records that many control frames are queued. A heartbeat may be behind them on its stream.
+    /// Tells the leader that many control frames are queued for it. Heartbeats may be among them, so it restarts the
+    /// silence timer of every linked edge.
     pub fn frames_wait(&mut self, now: Now) {
         self.roster.edges.frames_wait(now);
     }
@@ -323,7 +324,8 @@ impl Leader {
         self.lanes.set_refusing(is_refusing);
     }
 
-    /// Sets [`raft_store::ControlGroup::yields_for_keys`], which holds fallbacks. Set with every tick.
+    /// Sets the value of [`raft_store::ControlGroup::yields_for_keys`]. While it is `true`, no push is handed over to
+    /// the fallback webhook. Called on every tick.
     pub fn set_yielding_for_keys(&mut self, yields: bool) {
         self.cx.yields_for_keys = yields;
     }
@@ -333,12 +335,13 @@ impl Leader {
         self.roster.edges.set_cut_off(cut_off);
     }
 
-    /// Records that the cluster had no leader or no quorum for a while until now, so that fallback deadlines wait.
+    /// Records that a period without a leader or a quorum has just ended, so that fallback deadlines are postponed.
     pub fn end_outage(&mut self) {
         outages::record_end(&mut self.cx, &mut self.roster.edges);
     }
 
-    /// Sets the monotonic time until which the quorum elects no other leader. After that time, every Bind needs a commit.
+    /// Sets the monotonic time until which the quorum elects no other leader. After that time, every Bind needs a
+    /// commit.
     pub fn set_lease(&mut self, until_ms: u64) {
         self.roster.edges.set_lease(until_ms);
     }
@@ -348,7 +351,7 @@ impl Leader {
         self.resume_step = items.max(1);
     }
 
-    /// Ends a turn, and returns the actions to carry out, in order.
+    /// Ends a turn (all calls since the previous `take_actions`), and returns the actions to carry out, in order.
     pub fn take_actions(&mut self) -> Vec<Action> {
         self.roster.record_connected(&mut self.cx);
         let actions = self.cx.out.take();
@@ -514,7 +517,8 @@ impl Leader {
             self.postponed.retry(key);
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
-        // The connection still holds its session: the edge resumes, and repeats its requests in order.
+        // The session is still attached to the ended connection. After the link is closed, the edge resumes and repeats
+        // its requests in order.
         self.close(link);
     }
 
@@ -539,7 +543,8 @@ impl Leader {
     }
 
     fn end_quiet_hours(&mut self) {
-        // A resume decides for each of its terminals whether it rewinds, and no terminal may be rewound twice.
+        // Restoring an edge also decides which terminals must pull again from the start (rewind), and no terminal may
+        // be rewound twice.
         if self.roster.edges.is_any_restoring() {
             return;
         }
@@ -572,7 +577,8 @@ impl Leader {
         self.pulls.declined.settle(&mut self.cx, &self.roster, &self.handed, &mut self.withheld);
     }
 
-    /// Closes all links when a pause ends, so that edges link again and their terminals repeat unanswered requests.
+    /// Restarts dispatch once the delivery pause after a restore or recovery has ended. Also closes all links, so that
+    /// the edges link again and repeat the requests that were ignored during the pause.
     fn follow_pause(&mut self) {
         if self.cx.is_delivery_paused && !self.cx.tables.is_delivery_paused() {
             self.cx.is_delivery_paused = false;

@@ -1,4 +1,5 @@
-//! Logs the times without service, after which fallback deadlines wait for terminals to reconnect.
+//! Logs the periods without service, so that fallback deadlines are postponed until terminals have had time to
+//! reconnect.
 //!
 //! The actor reports the times without a leader or a quorum. This module adds those without any edge, and the terminals
 //! whose edge was lost, stopped or drained.
@@ -14,18 +15,20 @@ use super::{
     roster::Roster,
 };
 
-/// While no edge is left, that is logged at most this often.
+/// The shortest interval between two records of an outage while the cluster has no edge.
 const RECORD_EVERY_MS: u64 = 5_000;
-/// The same for terminals that were sent away. Deadlines are processed later than that, and wait for each record.
+/// The shortest interval between two records of the terminals that edges have sent away. Fallback deadlines are
+/// processed with a longer delay than this, and wait until each record is applied.
 const SENT_AWAY_EVERY_MS: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    /// Whether the cluster has had an edge, once that was looked up. A cluster that never had one is not interrupted.
+    /// Whether the cluster has ever had an edge, or `None` until that is looked up. If not, having none is no outage.
     had_edge: Option<bool>,
     /// When terminals that were sent away may be logged again, in monotonic time.
     next_sent_away_ms: u64,
-    /// Set from the end of the last edge until one is live: when the outage may be logged again, in monotonic time.
+    /// The monotonic time at which the outage may be logged again. Set from the end of the last edge until an edge is
+    /// live.
     next_record_ms: Option<u64>,
 }
 
@@ -42,7 +45,8 @@ impl Outages {
                 record_end(cx, edges);
             }
         } else if *self.had_edge.get_or_insert_with(|| cx.tables.has_had_edges()) {
-            // The edges may never return, so deadlines are postponed as they come due, which apply limits.
+            // The edges may never return, so log the outage whenever deadlines come due. Apply limits how far they are
+            // postponed.
             let next_ms = self.next_record_ms.get_or_insert(cx.now.mono_ms);
             if *next_ms <= cx.now.mono_ms
                 && edges.losses.are_applied()
@@ -60,14 +64,15 @@ pub(super) fn are_recorded(cx: &Context) -> bool {
     cx.tables.level() >= Level::V0_4 && cx.tables.has_fallbacks()
 }
 
-/// No deadline is processed until the record is applied.
+/// Logs that an outage has lasted until now. No fallback deadline is processed until this record is applied.
 pub(super) fn record_end(cx: &mut Context, edges: &mut Edges) {
     if are_recorded(cx) {
         edges.losses.propose(&mut cx.out, CommandBody::Fallback(FallbackChange::OutageEnded));
     }
 }
 
-/// Gives terminals that have lost their edge time to reconnect before they are handed over.
+/// Logs that these terminals have lost their edge, so that they get time to reconnect before their pushes are handed
+/// over.
 pub(super) fn record_lost(cx: &mut Context, edges: &mut Edges, terminals: TerminalSet) {
     if are_recorded(cx) {
         for terminals in split(terminals, BLOCKS_PER_COMMAND) {

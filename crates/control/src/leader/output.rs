@@ -33,12 +33,13 @@ pub(super) enum Waiting {
     Changed(Change),
     Published(Publishing),
     PublishedBundle(PublishingBundle),
-    /// A part of the bundle with this sequence number, and which one.
+    /// One part of a divided bundle: the bundle's link and sequence number, and the index of the part.
     PublishedPart((LinkId, u64), usize),
-    /// The publishers of messages whose outcome is unknown until this proposal is applied.
+    /// An empty command after failed publishes of these publishers. Once it is applied, their outcome is final.
     FailedPublishes(Vec<Slot>),
     Receipts(NodeId, LinkId, Receipts),
-    /// The steps of a batch, by link and sequence number, whose outcome is unknown until this proposal is applied.
+    /// An empty command after a failed batch of receipts, with the batch's link, sequence number and QoS 2 steps. Once
+    /// it is applied, their outcome is final.
     FailedSteps((LinkId, u64), Vec<ExchangeStep>),
     Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),
@@ -46,7 +47,7 @@ pub(super) enum Waiting {
     /// A recall without a waiting caller.
     Recalled(PushId),
     LoggedOut(LoggingOut),
-    /// The terminals of each change of user that precedes this proposal.
+    /// An empty command after commands that change users, with the terminals of each.
     UsersChanged(Vec<TerminalSet>),
     /// One part of the collapse by this push.
     Collapsed(PushId),
@@ -60,7 +61,7 @@ pub(super) enum Waiting {
     Loss(LossNo),
     /// A step of a periodic task, which has one step in progress at a time.
     PeriodicTask(PeriodicTask),
-    /// The end of what one page of a periodic task's search has proposed.
+    /// The last command for one page of a periodic task's search. The next page follows once it is applied.
     Page(PeriodicTask),
     /// See [`Output::propose_until_applied`].
     Retried(Box<(Command, Waiting)>),
@@ -73,7 +74,7 @@ impl Waiting {
     }
 }
 
-/// Numbers the commands of [`super::losses`] from 1.
+/// The sequence number of a command of [`super::losses`]. The first is 1.
 pub(super) type LossNo = u64;
 
 /// A change of the set of connected terminals.
@@ -113,7 +114,7 @@ pub(super) struct Change {
     pub(super) seq: u64,
     pub(super) app: AppId,
     pub(super) terminal: TerminalId,
-    /// The terminal, if its shares assign it no pushes during the commit.
+    /// The terminal's number, if it is leaving a share and is assigned no shared pushes during the commit.
     pub(super) paused: Option<TerminalNo>,
 }
 
@@ -189,7 +190,8 @@ impl Output {
         self.push(Action::Propose(token, Box::new(command)));
     }
 
-    /// Like [`Self::propose`], once the late audience of `push` has been resolved. Later proposals may overtake it.
+    /// Like [`Self::propose`], but the audience of `push` is first resolved on another thread. Later proposals may
+    /// overtake this one.
     pub(super) fn propose_resolved(&mut self, push: PushId, body: CommandBody, waiting: Waiting) {
         self.token_counter += 1;
         let token = Token(self.token_counter);
@@ -197,8 +199,8 @@ impl Output {
         self.push(Action::ProposeResolved(token, push, Box::new(body)));
     }
 
-    /// Repeats a command whose first outcome is unknown. A failure says nothing about that first attempt, which may
-    /// still be committed, so the command is retried with every tick until it is applied.
+    /// Proposes a command, and retries it at every tick until it is applied. This also serves to repeat a command whose
+    /// outcome is unknown, because a failed retry does not show whether the first attempt is committed.
     pub(super) fn propose_until_applied(&mut self, command: Command, waiting: Waiting) {
         self.propose(command.clone(), Waiting::Retried(Box::new((command, waiting))));
     }
@@ -216,7 +218,7 @@ impl Output {
         }
     }
 
-    /// Returns what waited for a proposal, unless that will be retried.
+    /// Takes the work that waited for a completed proposal. Returns `None` if the proposal failed and will be retried.
     pub(super) fn answered(&mut self, token: Token, result: &Answer) -> Option<Waiting> {
         match self.waiting.answer(token.0)? {
             Waiting::Retried(retried) if result.is_err() => {

@@ -14,12 +14,13 @@ use tables::{Standing, Tables};
 
 use super::{context::Context, output::Waiting};
 
-/// Terminals that have shown a credential, and are not yet recorded as having proven their ids.
+/// The terminals that have connected with a credential of this cluster, but are not yet recorded as owning their ids.
 #[derive(Debug, Default)]
 pub(super) struct Proven(BTreeMap<AppId, Vec<TerminalId>>);
 
 impl Proven {
-    /// Issuing a credential records the owner already, unless that was before the upgrade or a user had the terminal.
+    /// Queues a connecting terminal to be recorded as owning its id, if needed. Issuing the credential normally records
+    /// that, unless it was issued before level 8 or a user owned the terminal.
     pub(super) fn note(&mut self, cx: &mut Context, bind: &Bind) {
         if bind.no.is_none() || cx.tables.level() < Level::V0_3 {
             return;
@@ -35,7 +36,8 @@ impl Proven {
         }
     }
 
-    /// If a proposal is lost, the terminal's next CONNECT repeats it.
+    /// Proposes the queued terminals as owning their ids. If a proposal is lost, a terminal's next CONNECT queues it
+    /// again.
     pub(super) fn record(&mut self, cx: &mut Context) {
         for (app, ids) in std::mem::take(&mut self.0) {
             cx.out
@@ -44,7 +46,8 @@ impl Proven {
     }
 }
 
-/// Whether an anonymous client names a terminal that has an owner. A cluster without login steps trusts every client id.
+/// Returns whether a Bind must be refused because its client is anonymous and its id has an owner. A cluster without
+/// login steps trusts every client id.
 pub(super) fn refuses_anonymous(tables: &Tables, bind: &Bind) -> bool {
     bind.credential_issued_at == 0 && has_owner(tables, bind.app, &bind.terminal)
 }

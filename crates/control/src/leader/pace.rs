@@ -1,14 +1,14 @@
 //! Chooses the batch size for each step of a periodic task.
 //!
-//! Steps share the log with pushes, and a task has one step in progress at a time. A small step delays pushes little, but
-//! a large one is needed to keep up, because thousands of pushes may be accepted while one step is committed.
+//! Steps share the log with pushes, and a task has one step in progress at a time. A small step delays pushes little,
+//! but a large one is needed to keep up, because thousands of pushes may be accepted while one step is committed.
 
-/// The bounds of a periodic task's steps.
+/// The bounds on the number of items in one step of a periodic task.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     /// The first step, and the smallest.
     pub(super) least: u32,
-    /// The largest step that doubling leads to, which is about the budget of one entry.
+    /// The largest size that doubling after each step reaches. It is about the budget of one log entry.
     pub(super) doubled: u32,
     /// The largest step, which only heavy traffic leads to.
     pub(super) most: u32,
@@ -24,12 +24,12 @@ impl Bounds {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     pub(super) limit: u32,
-    /// How many items may have been created meanwhile.
+    /// How many new items may have been created while the step was being committed.
     pub(super) created: u64,
 }
 
-/// The size of the step after `last`: within its bounds, at least twice what was created meanwhile, so that the backlog
-/// shrinks.
+/// Returns the size of the step after `last`. Within `bounds`, it is twice the last size, or twice the number of items
+/// created during the last step if that is more, so that the backlog shrinks.
 pub(super) fn next_limit(bounds: Bounds, last: Step) -> u32 {
     let by_traffic = u32::try_from(last.created.saturating_mul(2)).unwrap_or(u32::MAX);
     last.limit.saturating_mul(2).clamp(bounds.least, bounds.doubled).max(by_traffic.min(bounds.most))

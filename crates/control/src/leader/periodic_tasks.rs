@@ -1,5 +1,5 @@
-//! Lists the leader's periodic tasks, such as expiry and purging, and tracks when each is due and how large its next step
-//! is.
+//! Lists the leader's periodic tasks, such as expiry and purging, and tracks when each is due and how large its next
+//! step is.
 
 use std::collections::BTreeMap;
 
@@ -125,11 +125,12 @@ impl PeriodicTask {
             | Self::FreeNumbers
             | Self::ForgetHanded
             | Self::SettleLost => Bounds::from(256),
-            // Bundles are cheap to purge, and each edge may have 65,536 messages ahead of a step.
+            // Bundles are cheap to purge, and each edge may have 65,536 messages queued for the log ahead of a step.
             Self::PurgePushes | Self::PurgePublishes => {
                 Bounds { least: 256, doubled: 1_024, most: 512 * 1024 }
             }
-            // One wave may write rows for many blocks, but as many pushes may be scheduled as are accepted.
+            // Start small, because one wave may write rows for many blocks. Allow large steps, because every accepted
+            // push may be a scheduled one.
             Self::ReleasePushes => Bounds { least: 16, doubled: 256, most: 16_384 },
             // These propose a command for each item.
             Self::SettleOffline => Bounds { least: 256, doubled: 1_024, most: 4_096 },
@@ -196,7 +197,7 @@ pub(super) struct PeriodicTasks {
     due_ms: BTreeMap<PeriodicTask, u64>,
     /// The size of each task's current or next step. A task without an entry uses its smallest.
     limits: BTreeMap<PeriodicTask, u32>,
-    /// When the last step was proposed, and how far the tables were then.
+    /// When each task's last step was proposed, and the applied position at that time.
     proposed: BTreeMap<PeriodicTask, (Now, Position)>,
 }
 
@@ -209,7 +210,8 @@ impl PeriodicTasks {
         periodic_tasks
     }
 
-    /// Returns whether the periodic task is due; then it counts as begun, with its smallest step.
+    /// Starts the task if it is due, and returns whether it was. Starting resets its step to the smallest size, and
+    /// makes it due again after its usual pause.
     pub(super) fn begin(&mut self, now: Now, task: PeriodicTask) -> bool {
         let is_due = self.due_ms.get(&task).is_none_or(|due_ms| *due_ms <= now.mono_ms);
         if is_due {

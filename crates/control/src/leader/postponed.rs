@@ -1,9 +1,9 @@
 //! Keeps the Binds (CONNECT requests from edges) that wait for the end of the terminal's last connection.
 //!
-//! A Bind waits until that end is logged if the connection has a will, or holds QoS 2 messages of a share that its session
-//! does not record. Only its edge knows whether a DISCONNECT has discarded the will, and which messages were written. If the
-//! edge is unreachable, the wait ends when it resumes or is declared dead. While its edge is linked, any member of a share
-//! with QoS 2 is awaited too, because it may still begin an exchange.
+//! A Bind waits until that end is logged if the connection has a will, or holds QoS 2 messages of a share that its
+//! session does not record. Only its edge knows whether a DISCONNECT has discarded the will, and which messages were
+//! written. If the edge is unreachable, the wait ends when it resumes or is declared dead. While its edge is linked,
+//! any member of a share with QoS 2 is awaited too, because it may still begin an exchange.
 //!
 //! A Bind also waits while the terminal's last edge is being [restored](super::resume), because that edge sends its
 //! receipts and responds to a takeover only afterwards.
@@ -20,10 +20,11 @@ use super::{
     roster::Roster,
 };
 
-/// Binds that are retried in one turn.
+/// The most postponed Binds that are retried in one turn.
 const RETRIED_TOGETHER_MAX: usize = 64;
 
-/// At most one for each terminal, and no more than edges may have under way.
+/// The postponed Binds. There is at most one for each terminal, and the total is bounded by the requests that edges may
+/// have outstanding.
 #[derive(Debug, Default)]
 pub(super) struct Postponed {
     binds: BTreeMap<Key, BindRequest>,
@@ -31,8 +32,9 @@ pub(super) struct Postponed {
 }
 
 impl Postponed {
-    /// Returns the Bind if it need not wait. It replaces one that waits, unless it is an older one that is repeated and
-    /// need not wait.
+    /// Postpones a Bind while its terminal's last edge is being restored, and otherwise returns it. A Bind that was
+    /// already postponed for the terminal is refused as stale, unless `asked` is returned and repeats an older Bind
+    /// whose session is already open.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,
@@ -57,7 +59,8 @@ impl Postponed {
         self.binds.insert(key.clone(), asked);
     }
 
-    /// Called when the end of one of the terminal's connections is logged.
+    /// Retries the terminal's postponed Bind, if any, ahead of the others. Called when the end of one of the terminal's
+    /// connections is logged.
     pub(super) fn retry(&mut self, key: Key) {
         if self.has(&key) {
             self.due.push_front(key);
@@ -80,7 +83,7 @@ impl Postponed {
         }
     }
 
-    /// Some of the Binds that are to be retried.
+    /// Takes one turn's batch of the Binds that are due for a retry.
     pub(super) fn next_turn(&mut self) -> Vec<BindRequest> {
         let some = self.due.len().min(RETRIED_TOGETHER_MAX);
         self.due.drain(..some).filter_map(|key| self.binds.remove(&key)).collect()

@@ -1,12 +1,12 @@
 //! Tracks which pushes a QoS 0 message from the log must not overtake: those of its publisher and, if the message is
 //! retained, the earlier retained ones of its topic.
 //!
-//! Publishers and topics are hashed into a table of fixed size. If two share a slot, a message waits for more pushes than
-//! necessary, never for fewer.
+//! Publishers and topics are hashed into a table of fixed size. If two share a slot, a message waits for more pushes
+//! than necessary, never for fewer.
 //!
-//! The leader also errs towards waiting for pushes from before its term or its last rescan, whose publishers it does not
-//! know. A connection without a will or session does not wait for the pushes of earlier terms, because otherwise every
-//! client that uses only QoS 0 would.
+//! The leader also errs towards waiting for pushes from before its term or its last rescan, whose publishers it does
+//! not know. A connection without a will or session does not wait for the pushes of earlier terms, because otherwise
+//! every client that uses only QoS 0 would.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
@@ -15,7 +15,7 @@ use tables::effect::AcceptedPush;
 
 const SLOTS: usize = 256 * 1024;
 
-/// The place of a publisher or topic in the table.
+/// The index to which a publisher or topic is hashed in the vectors of `Precedence`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot(usize);
 
@@ -39,9 +39,9 @@ pub(super) struct Precedence {
     unknown: PushId,
     /// The last push of each slot.
     last: Vec<u64>,
-    /// Pushes of each slot that are proposed and may still be committed, so that their ids are not known.
+    /// For each slot, the number of proposed pushes without a result, whose ids are therefore not known yet.
     unanswered: Vec<u32>,
-    /// QoS 0 messages of each slot that are committed, and wait for earlier pushes to be dispatched.
+    /// For each slot, the number of committed QoS 0 messages that wait for earlier pushes to be dispatched.
     queued: Vec<u32>,
 }
 
@@ -54,7 +54,7 @@ impl Precedence {
         self.unanswered[publisher.0] += 1;
     }
 
-    /// The counterpart of [`Self::proposed`]. `push`: its id, or a later one.
+    /// Records the result of a push that was counted by [`Self::proposed`]. `push` is its id, or any later id.
     pub(super) fn answered(&mut self, publisher: Slot, push: PushId) {
         self.unanswered[publisher.0] -= 1;
         self.raise(publisher, push);
@@ -64,7 +64,7 @@ impl Precedence {
         self.queued[publisher.0] += 1;
     }
 
-    /// The counterpart of [`Self::queued`].
+    /// Records that a QoS 0 message that was counted by [`Self::queued`] is being relayed.
     pub(super) fn dequeued(&mut self, publisher: Slot) {
         self.queued[publisher.0] -= 1;
     }
@@ -86,12 +86,14 @@ impl Precedence {
         }
     }
 
-    /// A push was read from the tables, which do not say whose will it is.
+    /// Records that a push was read from the tables instead of a hint. The tables do not say whose will it may be, so
+    /// its publisher counts as unknown.
     pub(super) fn rescanned(&mut self, push: PushId) {
         self.unknown = self.unknown.max(push);
     }
 
-    /// Decides for a message at `position`. Later messages of its publisher and topic follow at least the same pushes.
+    /// Returns the order of a QoS 0 message at `position`, which names the last push that it must not overtake. Later
+    /// messages of its publisher, and of its topic if it is retained, follow at least the same pushes.
     pub(super) fn order_of(&mut self, publisher: Slot, message: &Message, position: PushId) -> Order {
         if !message.retain {
             return self.order_of_next(publisher, position);
@@ -103,7 +105,7 @@ impl Precedence {
         order
     }
 
-    /// Decides for messages that a publisher sends directly after the one at `position`.
+    /// Returns the order of the QoS 0 messages that a publisher sends directly after its message at `position`.
     pub(super) fn order_of_next(&mut self, publisher: Slot, position: PushId) -> Order {
         if self.unanswered[publisher.0] > 0 {
             self.raise(publisher, position);
@@ -116,7 +118,7 @@ impl Precedence {
         self.last[publisher.0] > 0 || self.unanswered[publisher.0] > 0 || self.queued[publisher.0] > 0
     }
 
-    /// Later messages of this slot follow `push`.
+    /// Records that later QoS 0 messages of this slot must not overtake `push`.
     pub(super) fn raise(&mut self, slot: Slot, push: PushId) {
         self.last[slot.0] = self.last[slot.0].max(push.0);
     }

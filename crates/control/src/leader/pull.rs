@@ -1,8 +1,8 @@
 //! Serves paged reads from the tables: the pending pushes of a terminal that is catching up, and the retained messages
 //! for a new subscription.
 //!
-//! A pull waits at a push that is [withheld](super::withheld), and passes over one that [quiet hours](super::quiet_gate)
-//! hold.
+//! A pull waits at a push that is [withheld](super::withheld), and passes over one that [quiet
+//! hours](super::quiet_gate) hold.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,15 +22,16 @@ use super::{
     roster::Roster, withheld::Offer,
 };
 
-/// The most messages that the leader's thread reads for the pages of one turn: all that a single terminal needs. When many
-/// terminals return at once, their edges fetch the rest, which other threads read.
+/// The most messages that the leader's thread reads in one turn to send along with pages. This is enough for one
+/// terminal's page. When many terminals return at once, their edges fetch the rest, which other threads read.
 const MESSAGES_MAX: usize = OWED_PER_PULL_MAX;
-/// A larger message is fetched, so that it does not hold up the deliver stream.
+/// The size of the largest message that is sent along with a page. The edge fetches larger ones, so that they do not
+/// hold up the deliver stream.
 const MESSAGE_SIZE_MAX: usize = 4 * 1024;
 /// Beyond this many queued pulls, the leader serves them before it takes the next event, which holds back the links.
 pub(super) const QUEUED_MAX: usize = 256 * 1024;
 
-/// A request for the next page.
+/// A terminal's request for the next page of its pending pushes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pull {
     link: LinkId,
@@ -64,7 +65,7 @@ pub(super) struct Pulls {
     long: BTreeMap<TerminalNo, Pull>,
     /// The keys of `long`, in the order of their turns.
     turns: VecDeque<TerminalNo>,
-    /// Pulls that wait until the pushes that were cut off from their terminals are settled.
+    /// Pulls that wait until deferred work has settled their terminals' earlier pushes.
     cut_off: BTreeMap<TerminalNo, Pull>,
     /// Pulls that wait until their terminals are recorded as [connected](super::connected).
     unrecorded: BTreeMap<TerminalNo, Pull>,
@@ -91,7 +92,8 @@ impl Pulls {
         Some((no, live))
     }
 
-    /// Returns whether a pull can be served. One whose terminal is not recorded yet is kept.
+    /// Returns whether a pull can be served now. If its terminal is not yet recorded as connected, the pull is kept
+    /// until it is.
     fn is_ready(&mut self, cx: &Context, roster: &Roster, pull: Pull) -> bool {
         let is_current = pull.is_current(roster);
         let is_admitted = roster.connected.admits(&cx.tables, pull.request.no);
@@ -119,7 +121,7 @@ impl Pulls {
         self.queued.len() > QUEUED_MAX
     }
 
-    /// Like [`Self::pull`] for one turn's share of the queued pulls, with one frame per link.
+    /// Like [`Self::pull`] for one turn's batch of the queued pulls, with one frame of pages per link.
     pub(super) fn pull_queued(
         &mut self,
         cx: &mut Context,
@@ -152,7 +154,8 @@ impl Pulls {
                 reads_left -= small.len();
                 many.messages = messages(&cx.tables, small);
                 let link = of_link[0].link;
-                // The backlogs of topics are mostly those of consumers, which do not ask for metadata.
+                // Send metadata only for identity pushes. Topic backlogs mostly belong to consumers that do not ask for
+                // it.
                 let personal = many.messages.iter().filter(|(_, message)| message.kind == PushKind::Identity);
                 if roster.edges.carries_metadata(link)
                     && let Some(frame) = lookups::metadata_frame(&cx.tables, personal.map(|(push, _)| *push))
@@ -165,8 +168,8 @@ impl Pulls {
         served
     }
 
-    /// Makes a page of the rows that were found, or else keeps the pull for later. The caller must record the page's pushes
-    /// as handed out, and send it before anything else is dispatched.
+    /// Makes a page of the rows that were found, or else keeps the pull for later. The caller must record the page's
+    /// pushes as handed out, and send it before anything else is dispatched.
     fn page(
         &mut self,
         cx: &Context,
@@ -198,7 +201,8 @@ impl Pulls {
             self.declined.filter_page(&cx.tables, app, no, rows);
         }
         if let Some(ordinary) = last_read.filter(|_| rows.is_empty() && !is_last) {
-            // After an empty page, the edge would ask for the same rows again.
+            // All rows were filtered out. After an empty page the edge would ask for the same rows again, so read on
+            // behind them in a later turn.
             let request = PageRequest { after: After { ordinary, ..after }, ..pull.request };
             self.defer(Pull { request, turn: 0, ..pull });
             return None;
@@ -229,7 +233,7 @@ impl Pulls {
         }
     }
 
-    /// Gives the pulls that waited for a cut-off another turn: those of the `freed` terminals, or else all.
+    /// Queues the pulls that waited for deferred work: those of the `freed` terminals, or all if `freed` is `None`.
     pub(super) fn continue_cut_off(&mut self, freed: Option<&TerminalSet>) {
         let pulls: Vec<_> = match freed {
             Some(freed) => freed.iter().filter_map(|no| self.cut_off.remove(&no)).collect(),
@@ -243,7 +247,8 @@ impl Pulls {
         }
     }
 
-    /// Drops the postponed pulls of terminals that rewind, which could otherwise be served after their next pull.
+    /// Drops the waiting pulls of terminals that must pull again from the start. Otherwise an old pull could be served
+    /// after the new one.
     pub(super) fn forget(&mut self, terminals: &TerminalSet) {
         self.waiting.retain(|(_, no), _| !terminals.contains(*no));
         self.long.retain(|no, _| !terminals.contains(*no));

@@ -4,8 +4,9 @@
 //!  open ──a push is held──► held ──not quiet at a review: Rewind──► rewinding ──pull from the start──► open
 //! ```
 //!
-//! A held push just stays pending. Its terminal stays live for urgent pushes and terminals' messages, so its session moves past
-//! the held ids, and must rewind to find them. Until then newer pushes are held too, which keeps the order.
+//! A held push just stays pending. Its terminal stays live for urgent pushes and terminals' messages, so its session
+//! moves past the held ids, and must rewind (pull again from the start) to find them. Until then newer pushes are held
+//! too, which keeps the order. A review periodically checks whose quiet hours have ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +25,9 @@ use super::{
 };
 use crate::quiet;
 
-/// A tick ends its review once it has released this many terminals: a million take about 50 s.
+/// The most terminals that one tick rewinds after their quiet hours. A million take about 50 s.
 pub(super) const RELEASED_PER_TICK: usize = 4_096;
-/// The most pages of that size that a tick reviews.
+/// The most pages of held terminals that one tick reviews. A page has up to `RELEASED_PER_TICK` terminals.
 const PAGES_PER_TICK: usize = 8;
 
 /// The terminals whose pushes are held, or that are rewinding. Both sets are bounded by the registered terminals.
@@ -34,7 +35,7 @@ const PAGES_PER_TICK: usize = 8;
 pub(super) struct QuietGate {
     held: RoaringBitmap,
     rewinding: RoaringBitmap,
-    /// Where the review under way continues.
+    /// The terminal number at which the current review of `held` continues, if one is in progress.
     review_from: Option<u32>,
     next_review_ms: u64,
     profiles: QuietProfiles,
@@ -45,23 +46,25 @@ impl QuietGate {
         self.held.len()
     }
 
-    /// Must be called when a terminal is bound or restored.
+    /// Forgets that a terminal has held pushes or is rewinding. Must be called when the terminal is bound or restored.
     pub(super) fn forget(&mut self, no: TerminalNo) {
         self.held.remove(no.0);
         self.rewinding.remove(no.0);
     }
 
-    /// Returns what [`Self::is_closed_under`] needs during one event, or `None` if the app holds no pushes.
+    /// Returns an app's default quiet hours for [`Self::is_closed_under`], valid during one event. Returns `None` if no
+    /// terminal of the app has quiet hours.
     pub(super) fn hours_of(&mut self, cx: &Context, app: AppId) -> Option<AppHours> {
         self.profiles.begin(&cx.tables, app, cx.now.wall_ms)
     }
 
-    /// Like [`Self::is_closed`], but usually without reading the tables.
+    /// Returns whether a terminal is in quiet hours or still has held pushes. Unlike [`Self::is_closed`], this usually
+    /// does not read the tables.
     pub(super) fn is_closed_under(&mut self, cx: &Context, hours: AppHours, no: TerminalNo) -> bool {
         self.held.contains(no.0) || self.profiles.is_quiet(&cx.tables, hours, no)
     }
 
-    /// Notes that a live terminal was not sent a push, because it is closed.
+    /// Records that a push was held back from a live terminal because of its quiet hours.
     pub(super) fn hold(&mut self, no: TerminalNo) {
         self.held.insert(no.0);
     }
@@ -95,7 +98,8 @@ impl QuietGate {
         }
     }
 
-    /// Returns `false` for a pull that has crossed a rewind, whose page would move the session past the held pushes again.
+    /// Returns whether a pull may be served. A rewinding terminal must pull from the start: any other pull was sent
+    /// before its edge got `Rewind`, and its page would move the session past the held pushes again.
     pub(super) fn admits(&mut self, no: TerminalNo, after: After) -> bool {
         if after.ordinary == PushId(0) {
             self.rewinding.remove(no.0);
@@ -103,7 +107,8 @@ impl QuietGate {
         !self.rewinding.contains(no.0)
     }
 
-    /// Reviews one tick's share of the held terminals. Those that are returned must be passed to [`Self::rewind`].
+    /// Checks one tick's batch of the held terminals, and returns those whose quiet hours have ended. The caller must
+    /// pass them to [`Self::rewind`].
     pub(super) fn review(&mut self, cx: &Context, roster: &Roster) -> TerminalSet {
         let now_ms = cx.now.wall_ms;
         if self.review_from.is_none() && !self.held.is_empty() && now_ms >= self.next_review_ms {
@@ -132,7 +137,8 @@ impl QuietGate {
         released
     }
 
-    /// Has terminals pull their ordinary pushes from the start. If an edge misses this, its resume repeats it.
+    /// Tells the edges that these terminals must pull their ordinary pushes again from the start. If an edge misses the
+    /// frame, the leader repeats it when that edge resumes.
     pub(super) fn rewind(
         &mut self,
         cx: &mut Context,
@@ -163,10 +169,12 @@ impl QuietGate {
     }
 }
 
-/// Removes the pushes that must wait from the deliveries that a resumed session repeats. They are pulled later.
+/// Removes the pushes that quiet hours hold back from the deliveries that a resumed session resends. They are pulled
+/// later.
 ///
-/// A begun QoS 2 exchange is completed, because the terminal may hold its packet id; so are the pushes before it (I12).
-/// A QoS 1 copy stays with an exchange of its push that a recall has ended, because only both make the edge abandon it.
+/// A begun QoS 2 exchange is kept, because the terminal may hold its packet id; so are the pushes before it (I12). If a
+/// recall has ended the QoS 2 exchange of a push, a QoS 1 copy of that push is kept too, because the edge abandons the
+/// push only if it gets both.
 pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
     if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms) {
         return;

@@ -13,28 +13,30 @@ const PAGE_LEN: u32 = 1_024;
 /// A terminal's own quiet hours and time zone. `None` means the app's default.
 type Own = (Option<QuietHours>, Option<String>);
 
-/// Bounded by the registered terminals and the apps. Starts anew when it has 65,535 combinations.
+/// A cache of each terminal's combination of quiet hours and time zone. Bounded by the registered terminals and the
+/// apps, and cleared when it has 65,535 combinations.
 #[derive(Debug, Default)]
 pub(super) struct QuietProfiles {
     /// For each terminal, the number of its combination, or 0 if its profile must be read.
     pages: BTreeMap<u32, Box<[u16; PAGE_LEN as usize]>>,
-    /// By their numbers, which start at 1.
+    /// The distinct combinations. The one with number `n` is at index `n - 1`.
     combinations: Vec<Combination>,
     numbers: BTreeMap<Own, u16>,
-    /// Each is valid for the minute in which it was read.
+    /// Each app's defaults, valid for the minute in which they were read.
     apps: BTreeMap<AppId, AppHours>,
-    /// The changes of profiles that the cache has followed.
+    /// The tables' count of profile changes when the cache was last updated.
     changes: Option<u64>,
 }
 
 #[derive(Debug)]
 struct Combination {
     own: Own,
-    /// The minute since the epoch in which the zone's clock was last read, and the result.
+    /// When the zone's local time was last computed, in minutes since the Unix epoch, and the resulting minute of the
+    /// day.
     clock: Option<(u64, u16)>,
 }
 
-/// An app's defaults at one time.
+/// An app's default quiet hours, and the local time in its default zone at `true_ms`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AppHours {
     hours: Option<QuietHours>,
@@ -43,8 +45,8 @@ pub(super) struct AppHours {
 }
 
 impl QuietProfiles {
-    /// Begins a series of checks, which see all changes that were applied before this call. Returns `None` if no terminal
-    /// of the app can be quiet.
+    /// Updates the cache with all applied profile changes, and returns the app's defaults for a series of `is_quiet`
+    /// calls. Returns `None` if no terminal of the app can be in quiet hours.
     pub(super) fn begin(&mut self, tables: &Tables, app: AppId, now_ms: u64) -> Option<AppHours> {
         if !tables.app_has_quiet_hours(app) {
             return None;
@@ -67,7 +69,7 @@ impl QuietProfiles {
         Some(read)
     }
 
-    /// Returns the same as [`crate::quiet::is_quiet`].
+    /// Returns whether a terminal is in its quiet hours, like [`crate::quiet::is_quiet`] but from the cache.
     pub(super) fn is_quiet(&mut self, tables: &Tables, app: AppHours, no: TerminalNo) -> bool {
         if !no.is_registered() {
             return false;

@@ -9,10 +9,10 @@ use std::{
 
 use cluster_proto::{AppId, NodeId, TerminalId};
 
-/// Per edge. Further terminals are not counted.
+/// The most departed terminals that are tracked per edge. Further ones are not counted.
 const AWAITED_MAX: usize = 1 << 20;
 
-/// Empty unless an edge is drained or stopping.
+/// The terminals that have left each drained or stopping edge.
 #[derive(Debug, Default)]
 pub(super) struct Reconnects(BTreeMap<NodeId, Departures>);
 
@@ -24,7 +24,7 @@ struct Departures {
 }
 
 impl Reconnects {
-    /// A terminal has left an edge that refuses CONNECT.
+    /// Records that a terminal has left an edge that refuses CONNECT.
     pub(super) fn left(&mut self, edge: NodeId, app: AppId, terminal: &TerminalId) {
         let awaited = &mut self.0.entry(edge).or_default().awaited;
         if awaited.len() < AWAITED_MAX {

@@ -20,7 +20,7 @@ use super::{
     shares::Shares,
 };
 
-/// The filters of lost links that a tick removes.
+/// The most filters of lost links that one tick removes.
 const SWEPT_PER_TICK: usize = 8 * 1024;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Relay {
     routes: Routes,
     /// The edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
-    /// `false` if no edge has a best-effort filter. Saves each push the lock of `routes`.
+    /// `false` if no edge has a best-effort filter, so that dispatch need not lock `routes` for each push.
     may_show: bool,
 }
 
@@ -75,7 +75,8 @@ impl Relay {
         self.routes.0.read().filters.matching(app, topic, FilterUse::BestEffort).into_iter()
     }
 
-    /// Returns whether an edge that `is_meant` has best-effort subscribers. Parses the topic only if necessary.
+    /// Returns whether an edge for which `is_meant` is true has best-effort subscribers of the message's topic. Parses
+    /// the topic only if necessary.
     pub(super) fn is_shown(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
         if !self.may_show {
             return false;
@@ -120,8 +121,9 @@ impl Relay {
         shares.relay(cx, roster, transient, order);
     }
 
-    /// A QoS 0 message from the log also goes to the edge that it came from. It may be the last value of its topic, so it
-    /// is not dropped to make room.
+    /// Relays a QoS 0 message from the log to every edge with a subscriber, including the edge that it came from, and
+    /// to each matching share. It may be the last value of its topic, so from level 8 it uses the deliver stream, where
+    /// it is not dropped to make room.
     pub(super) fn relay_logged(
         &self,
         cx: &mut Context,

@@ -1,4 +1,4 @@
-//! Chooses the due releases for each step.
+//! Builds the commands that release the due waves and stages of pushes, for the periodic tasks.
 
 use cluster_proto::{
     AppId, Audience, DropReason, Level, PushId, State, TerminalSet,
@@ -11,14 +11,16 @@ use tables::Queue;
 use super::{context::Context, due, in_flight::InFlightPushes, turns::Turns};
 use crate::quiet;
 
-/// A stage waits for terminals whose quiet hours have just ended, unless they are at most this share of it: in a large
-/// audience, there may always be some.
+/// The check of a stage waits for terminals whose quiet hours have just ended, unless they are at most this percentage
+/// of the terminals reached: in a large audience, there may always be some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
-/// While the pushes in flight are unknown, the most stages per app that are skipped because they depend on them.
+/// The most due stages per app that are skipped while the pushes in flight are unknown. A stage needs those to count
+/// the terminals that it has reached.
 const STAGES_SKIPPED_MAX: usize = 64;
 
-/// Returns the command for up to `limit` releases. An app's turn ends before a push for [`costly`].
+/// Returns the command for up to `limit` due releases. For each app, it stops before the first push that needs
+/// [`costly`].
 pub(super) fn step(
     cx: &Context,
     flight: &InFlightPushes<'_>,
@@ -34,7 +36,7 @@ pub(super) fn step(
     })
 }
 
-/// Returns an app's first due push if its late audience is too costly for apply, and the command that releases it.
+/// Returns an app's first due push and the command that releases it, if resolving its audience is too costly for apply.
 pub(super) fn costly(
     cx: &Context,
     flight: &InFlightPushes<'_>,
@@ -46,14 +48,15 @@ pub(super) fn costly(
 }
 
 fn next_apps(cx: &Context, turns: &mut Turns) -> Vec<Option<AppId>> {
-    // During a pause, a stage would find that no terminal has acknowledged.
+    // While delivery is paused, a stage would find that no terminal has acknowledged.
     if cx.is_delivery_paused {
         return Vec::new();
     }
     turns.next_apps(cx, Queue::Release, due::due_before_ms(cx))
 }
 
-/// Returns an app's first due releases that can be proposed, each with whether it asks how many terminals it has reached.
+/// Returns up to `limit` of an app's due releases that can be proposed now, each with whether it depends on how many
+/// terminals the push has reached.
 fn ready(cx: &Context, flight: &InFlightPushes<'_>, app: Option<AppId>, limit: usize) -> Vec<(PushId, bool)> {
     let is_known = flight.is_known();
     let due =
@@ -95,7 +98,8 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     if catching_up * 100 > reached * CATCHING_UP_MAX_PERCENT { 0 } else { reached - catching_up }
 }
 
-/// Returns the pending native addresses whose service has rejected a push, which is the only failure that they can show.
+/// Returns the pending terminals with a native wake address whose push service has rejected the push. That is the only
+/// failure that such terminals can show.
 fn rejected_natively(cx: &Context, push: PushId) -> TerminalSet {
     let rejected = cx.tables.wake_marked(push, Mark::Unwakeable(Unwakeable::MessageRejected));
     let Some((app, _)) = cx.tables.whole_push(push).filter(|_| !rejected.is_empty()) else { return rejected };

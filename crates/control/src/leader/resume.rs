@@ -3,14 +3,16 @@
 //! opt-outs.
 //!
 //! This is done in steps, between which the leader serves the other edges. The edge with the fewest terminals left goes
-//! first. Until its last step an edge is not live, so nothing is delivered to it and it sends only heartbeats. Meanwhile:
+//! first. Until its last step an edge is not live, so nothing is delivered to it and it sends only heartbeats.
+//! Meanwhile:
 //!
 //! - Its bindings from before the resume stay valid, until a report replaces them or the last step ends them.
 //! - Dispatch notes which of its terminals miss a push, and the last step has them pull.
 //! - A Bind for one of its terminals is [postponed](super::postponed).
 //!
-//! For 5 s after an edge has resumed, its `Push` and `Relay` are refused as `Stale` if their terminal is bound to another
-//! edge: this leader may not know the connection that sent them.
+//! A `Push` or `Relay` that the edge may have read before it resumed is refused as `Stale` if its terminal is bound to
+//! another edge: this leader may not know the connection that sent it. For an edge below level 9, which does not report
+//! its last publish, this applies for one lease (5 s) after the resume.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,7 +35,7 @@ use super::{
 };
 use crate::quiet::is_quiet;
 
-/// The terminals or pushes that one step restores. A step with filters takes one frame of them.
+/// The most terminals or pushes that one step restores. Filters are restored one frame per step.
 pub(super) const STEP_ITEMS: usize = 256;
 /// While any app has quiet hours, a terminal counts as this many items, because its pending pushes may have to be read.
 const ITEMS_WITH_QUIET_HOURS: usize = 8;
@@ -43,11 +45,11 @@ const ITEMS_WITH_QUIET_HOURS: usize = 8;
 pub(super) struct Restoring {
     node: NodeId,
     link: LinkId,
-    /// What is left of the edge's frames.
+    /// The edge's reports that have not been restored yet.
     resume: Resume,
     /// The reported pushes in flight that have not been checked for logouts and opt-outs.
     in_flight: BTreeMap<PushId, TerminalSet>,
-    /// The part of the reported pushes that names shares.
+    /// The shares for which each push was reported in flight.
     of_shares: BTreeMap<PushId, TerminalSet>,
     /// The terminals with a push in flight.
     with_pushes: TerminalSet,
@@ -139,7 +141,8 @@ impl Leader {
         let surely_admitted = tables.surely_admitted(&reports);
         let owed = tables.who_is_owed(&nos);
         let incarnation = self.roster.edges.get(edge.node).map(|edge| edge.incarnation).unwrap_or_default();
-        // Another connection has opened their session. If an edge has reported that connection, the epochs decide.
+        // The terminals whose session another connection has opened. If an edge has reported that connection, the
+        // epochs decide instead.
         let elsewhere = tables.connected_elsewhere(&nos, edge.node, incarnation);
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !self.roster.is_bound(*no)).collect();
         let has_quiet_hours = tables.has_quiet_hours();
@@ -178,7 +181,8 @@ impl Leader {
             }
         }
         let refused: TerminalSet = replaced.into_iter().filter(|no| !self.roster.is_bound(*no)).collect();
-        // Record these now: they no longer count as connected, and the last step may come much later, or never.
+        // Log the pushes in flight to these terminals now: they no longer count as connected, and the last step may
+        // come much later, or never.
         if !refused.is_empty() {
             self.unreported().of_ended(&refused);
         }
@@ -246,14 +250,16 @@ impl Leader {
         roster.edges.restored(cx.now, node);
         let unsent = dispatch.take_unsent(node);
         if let Some(terminals) = roster.by_edge().get(&node) {
-            // These stay live here, like terminals whose queues are full: the edge skips them until they have pulled.
+            // Terminals that missed a dispatch stay live at the leader, like those whose queues are full: the edge
+            // skips them until they have pulled.
             behind = (&behind & &terminals.bound) | &(&unsent & &terminals.live);
             // An uncommitted receipt may be of the terminal's previous connection.
             roster.note_overlaps(cx.now, node, &(&with_pushes & &terminals.bound));
         }
         let here = roster.by_edge().get(&node).map(|terminals| &terminals.bound);
         let ended = with_pushes - here.unwrap_or(&TerminalSet::new()) - &cx.tables.share_numbers();
-        // The rest was reported for a receipt, or for a member whose connection was not restored.
+        // Find the shares' pushes that no restored member holds. The edge has reported them because of an uncommitted
+        // receipt, or for a member whose connection was not restored.
         let mut unheld = of_shares.clone();
         for (held, _) in &resume.shared {
             if roster.is_bound_at(held.member, node) {
@@ -304,8 +310,9 @@ fn admit(
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }
     let Some(no) = report.no else {
-        // The edge is about to learn the number. A temporary number counts only with a session, and a registered one only
-        // from level 9, unless another connection has the number and the epochs must decide.
+        // The terminal may have a number that the edge is about to learn. Use a temporary number only with a session,
+        // and a registered one only from level 9. Always use one under which another connection is bound, so that the
+        // epochs decide.
         let counts = |no: TerminalNo| match no.is_registered() {
             true => tables.level() >= Level::V0_4,
             false => tables.session(no).is_some(),
@@ -314,12 +321,12 @@ fn admit(
             tables.terminal_no(report.app, &report.terminal).filter(|no| roster.is_bound(*no) || counts(*no));
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
-    // If an edge has reported the other connection by name, the epochs decide.
+    // If an edge has reported the connection that took over, but without a number, the epochs decide.
     let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
     match tables.holders(&[no]).pop().flatten() {
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => {
-            // A registration has ended its session.
+            // If the client has lost this number, a registration has ended its session.
             let is_former = tables.level() >= Level::V0_4 && tables.terminal_no(app, &terminal) != Some(no);
             if is_former { Err(UnbindReason::Kicked) } else { Ok(Who::Numbered(no)) }
         }

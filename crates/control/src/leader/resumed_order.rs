@@ -1,8 +1,8 @@
 //! Puts the deliveries that a resumed session repeats into dispatch order (I12).
 //!
 //! A QoS 2 delivery is recorded before it is written. A QoS 1 delivery is recorded only if its connection ends in order
-//! after it was written. A session repeats what is recorded before it pulls the rest, so a QoS 2 delivery would overtake
-//! the unrecorded ones in front of it.
+//! after it was written. A session repeats what is recorded before it pulls the rest, so a QoS 2 delivery would
+//! overtake the unrecorded ones in front of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,12 +15,13 @@ use tables::OwedRow;
 
 use super::{context::Context, withheld::Withheld};
 
-/// The most pushes of one priority that are read. They were all in the window or the queue of one connection.
+/// The most pending pushes of one priority that are read. Those to be added were all in the window or the queue of one
+/// connection.
 const READ_MAX: usize = 4_096;
 
-/// Adds the pushes that are still owed and come before a recorded QoS 2 delivery of their priority, and sorts each
-/// priority. The added ones have QoS 1, because an edge settles every other push that it has before it begins a later
-/// QoS 2 delivery.
+/// Adds to `outbound` the pending pushes that precede a recorded QoS 2 delivery of the same priority, and sorts the
+/// deliveries of each priority by push id. The added ones have QoS 1, because an edge settles every other push that it
+/// has before it begins a later QoS 2 delivery.
 pub(super) fn restore(
     cx: &Context,
     withheld: &Withheld,
@@ -62,8 +63,9 @@ pub(super) fn restore(
     }
 }
 
-/// Removes the pushes that a terminal's message has overtaken in quiet hours, from the first that does not have QoS 1.
-/// No edge has had them, so they are pulled later. The pushes up to `handed_upto` were not held.
+/// Removes from `rows` the pushes that quiet hours held back while a terminal's message overtook them, beginning with
+/// the first that does not have QoS 1. No edge has had them, so they are pulled later. The pushes up to `handed_upto`
+/// were not held back.
 fn remove_held(cx: &Context, subscriptions: &[Subscription], handed_upto: PushId, rows: &mut Vec<OwedRow>) {
     let mut is_held = false;
     rows.retain(|row| {
@@ -83,12 +85,13 @@ fn has_qos_2(message: &Message, subscriptions: &[Subscription]) -> bool {
         && (message.kind == PushKind::Identity || subscriptions.iter().any(grants))
 }
 
-/// An edge of 0.2.0 or earlier may leave such a push in front of a QoS 2 delivery. It is pulled later.
+/// Returns whether the terminal gets this push with QoS 0. An edge of version 0.2.0 or earlier may leave such a push
+/// pending in front of a QoS 2 delivery. It is pulled later.
 fn has_qos_0(message: &Message, row: &OwedRow) -> bool {
     message.qos == Qos::AtMostOnce || (row.marked && message.kind == PushKind::Topic)
 }
 
-/// Returns what the terminal is owed up to a push of each priority.
+/// Returns the terminal's pending urgent pushes up to `last.urgent`, and its ordinary ones up to `last.ordinary`.
 fn owed_upto(cx: &Context, no: TerminalNo, last: After) -> Vec<OwedRow> {
     let page = |after, upto| cx.tables.owed_page(no, after, upto, cx.now.wall_ms, READ_MAX, usize::MAX);
     let urgent = page(After { ordinary: last.urgent, urgent: PushId(0) }, last.urgent);

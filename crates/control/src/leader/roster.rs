@@ -1,7 +1,7 @@
 //! Tracks the edges, and which terminal is connected to which edge.
 //!
-//! Bindings are indexed twice: by terminal, and in a set per edge, with which a large audience is intersected. Only this
-//! module changes the two indexes, so they stay consistent.
+//! Bindings are indexed twice: by terminal, and in a set per edge, with which a large audience is intersected. Only
+//! this module changes the two indexes, so they stay consistent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,11 +25,13 @@ use super::{
 };
 use crate::EdgeInfo;
 
-/// An edge whose receipts are later than this has lost its link.
+/// How long receipts of a terminal's previous connection may still arrive after it has reconnected (an overlap). An
+/// edge whose receipts take longer has lost its link.
 const OVERLAP_MS: u64 = 10_000;
-/// The overlaps that begin within this time share a set, and end with the first of them.
+/// The overlaps that begin within this time are kept in one set of `overlapping`, and all end with the first of them.
 const OVERLAPS_GROUPED_MS: u64 = 1_000;
-/// The Unbinds of an edge that stops may overtake its report of that, but not by so many ticks.
+/// For how many ticks a disconnected terminal is remembered. The Unbinds of a stopping edge may overtake its report
+/// that it is stopping, but by less than this.
 const JUST_LEFT_TICKS: usize = 5;
 
 /// The numbered terminals of one edge.
@@ -45,7 +47,7 @@ pub(super) struct Terminals {
     overlapping: VecDeque<(u64, TerminalSet)>,
     /// The terminals that disconnected in each of the last ticks, newest first. Kept only in a cluster with fallbacks.
     just_left: [TerminalSet; JUST_LEFT_TICKS],
-    /// Whether their connections have been logged as lost since the edge last resumed.
+    /// Whether the connections of this edge have been logged as lost since it last resumed.
     is_loss_logged: bool,
 }
 
@@ -199,7 +201,8 @@ impl Roster {
     }
 
     /// Like `ask_to_unbind`, for a connection that must get no push that is accepted from now on. The streams of a link
-    /// overtake each other, most of all at an edge that was paused, so the order also travels among the deliveries.
+    /// can overtake each other, especially at an edge that was paused, so the request is also sent on the deliver
+    /// stream.
     pub(super) fn shut_out(
         &self,
         out: &mut Output,
@@ -269,12 +272,13 @@ impl Roster {
         }
     }
 
-    /// Notes that a terminal has connected elsewhere, while `node` may still hold its last connection.
+    /// Records that a terminal has connected elsewhere, while `node` may still have its previous connection.
     pub(super) fn note_replaced(&mut self, node: NodeId, app: AppId, terminal: &TerminalId) {
         self.replaced.entry(node).or_default().insert((app, terminal.clone()));
     }
 
-    /// Notes that `node` has reported the end of a terminal's connection, or has a new one.
+    /// Forgets a terminal's replaced connection at `node`, because that edge has reported its end, or the terminal has
+    /// connected there again.
     pub(super) fn end_replaced(&mut self, node: NodeId, app: AppId, terminal: &TerminalId) {
         if let Some(all) = self.replaced.get_mut(&node)
             && all.remove(&(app, terminal.clone()))
@@ -311,12 +315,14 @@ impl Roster {
     /// Proposes the changes of the connected terminals. Must be called at the end of each turn.
     pub(super) fn record_connected(&mut self, cx: &mut Context) {
         if self.connected.has_unreported() && self.edges.all_told() {
-            // Their connections have ended, and the edges have reported what was written.
+            // No edge has reported these terminals, so their connections have ended, and all that was written to them
+            // is known.
             self.take_unreported();
         }
         if self.connected.is_due(&cx.tables) {
             let may_remove = self.edges.are_writes_known();
-            // If this leader stops with its own edge, the next one finds the terminals that were sent away in this set.
+            // Keep the `sent_away` terminals in the connected set, so that the next leader finds them if this node
+            // stops together with its own edge.
             self.connected.propose(cx, may_remove, &self.sent_away, self.may_be_replaced());
         }
     }
@@ -345,7 +351,7 @@ impl Roster {
         ticks.fold(TerminalSet::new(), |all, tick| all | &tick)
     }
 
-    /// Notes that receipts of the last connections of these terminals may still arrive.
+    /// Records that receipts of these terminals' previous connections may still arrive from `node`, for `OVERLAP_MS`.
     pub(super) fn note_overlaps(&mut self, now: Now, node: NodeId, nos: &TerminalSet) {
         let overlapping = &mut self.by_edge.entry(node).or_default().overlapping;
         let until_ms = now.mono_ms + OVERLAP_MS;
@@ -362,7 +368,7 @@ impl Roster {
             .is_some_and(|terminals| !std::mem::replace(&mut terminals.is_loss_logged, true))
     }
 
-    /// Frees the overlaps that have ended, and some of the bindings that ended with their edge.
+    /// Frees the expired entries of `overlapping` and `just_left`, and some of the bindings that ended with their edge.
     pub(super) fn sweep(&mut self, now: Now) {
         self.presence.sweep();
         for terminals in self.by_edge.values_mut() {
@@ -379,7 +385,8 @@ impl Roster {
             || self.by_edge.get(&node).is_some_and(|terminals| terminals.overlapping.iter().any(overlaps))
     }
 
-    /// An edge's resume begins. Its bindings stay until [`Self::end_unconfirmed`], unless the resume replaces them.
+    /// Marks an edge's bindings as unconfirmed when the leader begins to restore its resume. They stay until
+    /// [`Self::end_unconfirmed`], unless the resume replaces them.
     pub(super) fn begin_confirming(&mut self, node: NodeId) {
         self.presence.begin_generation(node);
         if let Some(terminals) = self.by_edge.get_mut(&node) {
@@ -407,7 +414,8 @@ impl Roster {
         gone
     }
 
-    /// An edge reports a binding. Returns the older one that another edge has, or as an error the newer one that stays.
+    /// Restores a binding that a resuming edge has reported. Returns the older binding that it replaces at another
+    /// edge, if any. If the terminal has a newer binding, that one stays and is returned as the error.
     pub(super) fn restore(
         &mut self,
         who: &Who,
@@ -433,9 +441,9 @@ impl Roster {
         Ok(elsewhere)
     }
 
-    /// A client that was bound without a number got a temporary one with its first replicated subscription, so it can be
-    /// owed pushes. (It may have had that number in an earlier session, and still have been bound by its name.)
-    /// Returns whether the client had no number.
+    /// Moves the binding of a client that was bound by name to the number `no`, so that it can be owed pushes. A client
+    /// gets a number when it is registered, or with its first replicated subscription. It may have had the same
+    /// temporary number in an earlier session. Returns whether the client was bound by name.
     pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let replaced = self.edge_of(no);
         let is_new = self.presence.give_number(app, terminal, no);

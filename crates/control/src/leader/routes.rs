@@ -45,7 +45,7 @@ pub struct LinkRelay {
     tables: Tables,
     edge: NodeId,
     link: LinkId,
-    /// The apps that have had messages on a detour since the last batch.
+    /// The apps whose messages may still be on their way through the leader's task.
     detours: BTreeMap<AppId, Detour>,
 }
 

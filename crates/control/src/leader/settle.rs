@@ -1,8 +1,8 @@
 //! Finds pushes that would stay pending for ever because a request, a response or a proposal was lost, or the leader
 //! changed, and brings them to their final state.
 //!
-//! A new leader reads all stored pushes once, in steps, to find unsettled QoS 0 pushes. The leader may consider a push in
-//! flight until about a second after it is settled for everyone.
+//! A new leader reads all stored pushes once, in steps, to find unsettled QoS 0 pushes. The leader may still count a
+//! push as in flight for about a second after it is settled for all terminals.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use super::{
     collapse, context::Context, drops, in_flight::InFlightPushes, periodic_tasks::Round, withheld::Withheld,
 };
 
-/// The position of each search. A search reads a page of `limit` pushes, and returns whether to read the next at once.
+/// The positions of the periodic searches for unsettled pushes. Each search method reads one page of `limit` pushes,
+/// and returns whether to read the next at once.
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     withdrawn: Round,
@@ -40,7 +41,7 @@ impl Settling {
         if !flight.is_known() {
             return false;
         }
-        // The shorter list waits at its end for the longer one.
+        // The two lists start over together: the shorter one waits at its end for the longer one.
         let is_first_page = !self.withdrawn.has_more() && !self.replaced.has_more();
         if is_first_page || self.withdrawn.has_more() {
             for push in
@@ -72,7 +73,7 @@ impl Settling {
     ) -> bool {
         let before = flight.handed.len();
         let page = self.handed.next_page(limit, |after, max| flight.handed.after(after, max));
-        // A push that is not dispatched yet may not be in the tables of this moment.
+        // A push that is not dispatched yet may be missing from this view of the tables.
         for push in page.into_iter().filter(|push| *push <= dispatched) {
             if cx.tables.counts(push).is_none_or(|counts| counts.of(State::Pending) == 0) {
                 flight.handed.forget(push);
@@ -91,8 +92,8 @@ impl Settling {
         flight.handed.len() < before && self.handed.has_more()
     }
 
-    /// Retries the drops that failed. Drops the QoS 0 pushes of earlier leaders for the terminals that are offline, once
-    /// all edges have reported their terminals.
+    /// Retries the drops that failed. Drops the QoS 0 pushes of earlier leaders for the terminals that are offline,
+    /// once all edges have reported their terminals.
     pub(super) fn settle_offline(
         &mut self,
         cx: &mut Context,
@@ -111,8 +112,8 @@ impl Settling {
         self.offline_position().is_some() && flight.is_known()
     }
 
-    /// Does the work of [`Self::settle_offline`] out of turn for pushes whose expiry is proposed next, so that they do not
-    /// count as expired for offline terminals.
+    /// Does the work of [`Self::settle_offline`] early for the `due` pushes, whose expiry is proposed next, so that
+    /// they count as dropped, not expired, for offline terminals.
     pub(super) fn settle_offline_before_expiry(
         &self,
         cx: &mut Context,

@@ -1,5 +1,5 @@
-//! Queues the QoS 0 messages of a shared subscription that must not overtake earlier pushes, for which no member has had
-//! room yet.
+//! Queues the QoS 0 messages of a shared subscription that must not overtake earlier pushes, for which no member has
+//! had room yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,16 +8,16 @@ use cluster_proto::{
     link::{Order, Transient},
 };
 
-/// Bytes that wait for one share; one message may go beyond.
+/// The most bytes that are queued for one share. The last message may exceed this.
 const SHARE_LEN_MAX: usize = 1024 * 1024;
-/// The same for all shares of an app.
+/// The most bytes that are queued for all shares of one app. The last message may exceed this.
 const APP_LEN_MAX: usize = 64 * SHARE_LEN_MAX;
 
 #[derive(Debug)]
 pub(super) struct Queued {
     pub(super) order: Order,
     pub(super) transient: Transient,
-    /// When it came, in monotonic time.
+    /// When the message was queued, in monotonic time.
     pub(super) since_ms: u64,
 }
 
@@ -29,7 +29,7 @@ impl Queued {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// By the push that they follow, then in the order they came.
+    /// The messages, sorted by the push that each must follow, and then by arrival.
     messages: VecDeque<Queued>,
     len: usize,
 }
@@ -41,17 +41,17 @@ pub(super) struct ShareQueues {
 }
 
 impl ShareQueues {
-    /// The shares for which something waits.
+    /// Returns the shares that have queued messages.
     pub(super) fn shares(&self) -> Vec<TerminalNo> {
         self.queues.keys().copied().collect()
     }
 
-    /// The push that the first message for a share follows.
+    /// Returns the push that a share's first queued message must follow.
     pub(super) fn first(&self, share: TerminalNo) -> Option<PushId> {
         Some(self.queues.get(&share)?.messages.front()?.order.after)
     }
 
-    /// Returns whether there was room.
+    /// Queues a message for a share. Returns `false`, and drops the message, if the share or its app has no room.
     pub(super) fn push(&mut self, share: TerminalNo, queued: Queued) -> bool {
         let app_len = self.app_lens.entry(queued.transient.app).or_default();
         if *app_len >= APP_LEN_MAX || self.queues.get(&share).is_some_and(|it| it.len >= SHARE_LEN_MAX) {

@@ -1,7 +1,8 @@
-//! Settles the terminals from which apply has taken a push back: another device was enough, or their wave has expired.
+//! Settles a push for the terminals from which apply has taken it back, that is, for which apply has stopped its
+//! delivery: another device of the same user was enough (the option `enough`), or their wave has expired.
 //!
-//! The tables no longer offer the push to these terminals, so nothing has to be withheld. They also list them until they
-//! are settled, so the next step repeats whatever was lost, under any leader.
+//! The tables no longer offer the push to these terminals, so nothing has to be withheld. The tables list the terminals
+//! until they are settled, so the next step repeats any lost work, under any leader.
 
 use cluster_proto::{
     Outcome, PushId, State,
@@ -17,10 +18,10 @@ use super::{
     periodic_tasks::PeriodicTask,
 };
 
-/// A step ends once its receipts have this many bytes of terminals.
+/// A step ends once the terminal sets in its receipts have this many bytes.
 const STEP_SIZE_MAX: usize = 512 * 1024;
 
-/// Goes round the pushes that are being taken back.
+/// A cursor that cycles through the pushes whose delivery apply has stopped for some terminals.
 #[derive(Debug, Default)]
 pub(super) struct TakingBack {
     after: PushId,
@@ -46,10 +47,11 @@ impl TakingBack {
                 return step.into_proposal(false);
             };
             self.after = push;
-            // The hint of a later wave may still name these terminals, and hand them the push.
+            // Skip the waves that are not dispatched yet: their hints may still list these terminals, and hand them the
+            // push.
             for part in cx.tables.taken_back(push).iter().filter(|part| part.wave <= dispatched) {
                 step.settle(cx, flight, part);
-                // A zone expires with a wave for each language, and each may take a megabyte.
+                // When a push expires in a time zone, there is a wave for each language, and each may take a megabyte.
                 if step.is_full() {
                     break;
                 }
@@ -102,7 +104,8 @@ impl Step {
         self.size >= STEP_SIZE_MAX
     }
 
-    /// If `has_more`, the next step follows the commit, and otherwise the next tick.
+    /// Returns the command with this step's receipts, if one is needed. If `has_more`, the next step follows its
+    /// commit; otherwise it waits for the next tick.
     fn into_proposal(self, has_more: bool) -> Option<(CommandBody, Waiting)> {
         let task = PeriodicTask::TakeBack;
         let waiting = if has_more { Waiting::Page(task) } else { Waiting::PeriodicTask(task) };

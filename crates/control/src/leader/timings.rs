@@ -1,8 +1,8 @@
 //! Measures how long pushes take from acceptance to acknowledgement, and records their tracing spans on the leader.
 //! Delivery does not depend on this module.
 //!
-//! Only terminals to which a push is dispatched are timed: one that connects later and pulls the push was not delayed by
-//! Carillon. Receipts arrive as sets, so the cost is per push and frame, never per terminal.
+//! Only terminals to which a push is dispatched are timed: one that connects later and pulls the push was not delayed
+//! by Carillon. Receipts arrive as sets, so the cost is per push and frame, never per terminal.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -24,7 +24,7 @@ const ACKNOWLEDGED_SECONDS: &str = "carillon_push_acknowledged_seconds";
 const TIMED_MAX: usize = 64 * 1024;
 /// How long after its acceptance a push is timed.
 const TIMED_FOR_MS: u64 = 300_000;
-/// The longest duration of a span. It is shorter, because a span is not visible until it ends.
+/// The longest duration of a span. It is shorter than `TIMED_FOR_MS`, because a span is not visible until it ends.
 const TRACED_FOR_MS: u64 = 30_000;
 /// The most waves of one push that get spans.
 const TRACED_DISPATCHES_MAX: u8 = 8;

@@ -2,7 +2,8 @@
 
 use tables::{Meter, STEP_ROWS};
 
-/// The same as for a full log entry. Most rows that the leader reads are cached.
+/// The most rows and actions in one turn, which is the same as for a full log entry. Most rows that the leader reads
+/// are cached.
 const ROWS_MAX: u64 = 16 * STEP_ROWS as u64;
 
 /// Counts the rows that the leader has read since its actions were last taken.
@@ -16,7 +17,7 @@ impl TurnBudget {
         self.rows += meter.rows();
     }
 
-    /// Each action counts as a row.
+    /// Resets the count. In debug builds, panics if the turn's rows and `actions` together exceed `ROWS_MAX`.
     pub(super) fn end_turn(&mut self, actions: usize) {
         let rows = std::mem::take(&mut self.rows);
         debug_assert!(

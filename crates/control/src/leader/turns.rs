@@ -8,10 +8,10 @@ use tables::{DueApps, Queue, ROWS_PER_STEP_MAX};
 
 use super::context::Context;
 
-/// A step whose items apply chooses is divided among at most this many apps.
+/// The most apps that share one step in which apply, not the leader, chooses the items.
 const APPS_PER_STEP_MAX: usize = 64;
 
-/// The turns of one task.
+/// The round-robin position of one periodic task among the apps.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     /// The next turn is that of the app after this one.
@@ -20,7 +20,8 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Returns apps with items before `before_ms`, in the order of their turns. `None` stands for all apps together.
+    /// Returns the apps that have items in `queue` before `before_ms`, in the order of their turns. Until the queue is
+    /// indexed by app, returns a single `None`, which stands for all apps together.
     pub(super) fn next_apps(&mut self, cx: &Context, queue: Queue, before_ms: u64) -> Vec<Option<AppId>> {
         let Some(mut apps) = cx.tables.apps_due(queue, before_ms, &mut self.due) else { return vec![None] };
         let served = apps.partition_point(|app| Some(*app) <= self.last);
@@ -28,8 +29,9 @@ impl Turns {
         apps.into_iter().map(Some).collect()
     }
 
-    /// Chooses up to `limit` items for a step. `first` returns so many of an app's first items, and `rows_of` the cost of
-    /// one, or `None` if it needs a step of its own, which ends its app's turn.
+    /// Chooses up to `limit` items for a step, from the `apps` in turn. `first(app, n)` returns an app's first `n`
+    /// items. `rows_of` returns the cost of an item, or `None` if it needs a step of its own, which ends its app's
+    /// turn.
     pub(super) fn take<T>(
         &mut self,
         apps: Vec<Option<AppId>>,
@@ -50,7 +52,7 @@ impl Turns {
                 items.push(item);
                 self.last = app;
             }
-            // Another turn uses the room that other apps leave.
+            // The app may have more items, so give it another turn for the room that other apps leave.
             if items.len() == before + share {
                 turns.push_back((app, taken + share));
             }
@@ -69,14 +71,14 @@ impl Turns {
         Some(item)
     }
 
-    /// Gives the turn to one of `apps`, which must be ascending.
+    /// Returns the app whose turn is next among `apps`, which must be in ascending order.
     pub(super) fn next_of(&mut self, apps: &[AppId]) -> Option<AppId> {
         self.last = apps.iter().find(|app| Some(**app) > self.last).or(apps.first()).copied();
         self.last
     }
 
-    /// Returns a step whose items apply chooses, unless nothing is due. `step` gets the apps that take turns in it, or
-    /// none if all are served together.
+    /// Returns a command in which apply chooses the due items from several apps in turn, or `None` if nothing is due.
+    /// `step` builds the inner command from those apps, and gets an empty slice if all apps are served together.
     pub(super) fn divide(
         &mut self,
         cx: &Context,
@@ -87,7 +89,8 @@ impl Turns {
         let mut due = self.next_apps(cx, queue, before_ms);
         due.truncate(APPS_PER_STEP_MAX);
         self.last = *due.last()?;
-        // A step may end after one costly item, so any app may be the first. A counter could stay in step with the turns.
+        // A step may end after one costly item, so every app must sometimes be first. Choose by the digest, because a
+        // counter could stay in step with the turns.
         let first = cx.tables.applied().digest as usize % due.len();
         due.rotate_left(first);
         let apps: Vec<_> = due.into_iter().flatten().collect();

@@ -1,5 +1,5 @@
-//! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted. Also
-//! changes the binding of a client that is registered while connected.
+//! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted.
+//! Also changes the binding of a client that is registered while connected.
 
 use cluster_proto::{
     AppId, Epoch, Level, TerminalId, TerminalNo, TerminalSet,
@@ -57,8 +57,8 @@ impl Unbinder<'_> {
         if !is_under_way && !session.is_some_and(is_holder) {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
-        // Only CONNECT makes a session persistent. If a later connection has ended that session, a late SUBSCRIBE creates
-        // another, which must not outlive this connection.
+        // Only CONNECT makes a session persistent. If a later connection has ended that session, a late SUBSCRIBE
+        // creates another, which must not outlive this connection.
         let is_opening = self
             .binds
             .get(&(app, terminal.clone()))
@@ -70,8 +70,8 @@ impl Unbinder<'_> {
         self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, app, terminal });
     }
 
-    /// Closes the connections of users who were signed out, before anything for the next user is dispatched. Other edges
-    /// need not hear of the revocation, because a Bind and a resume check it here.
+    /// Closes the connections of users who were signed out, before anything for the next user is dispatched. Other
+    /// edges need not hear of the revocation, because a Bind and a resume check it here.
     pub(super) fn signed_out(&mut self, terminals: &[(AppId, TerminalId)]) {
         for (app, id) in terminals {
             if let Some((_, binding)) = self.roster.bound_as(&self.cx.tables, *app, id) {
@@ -92,7 +92,8 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Gives connected clients their new numbers. One whose session has ended with its temporary number is disconnected,
+    /// Gives connected clients the numbers that their registration has assigned. If the registration has ended a
+    /// client's session together with its temporary number, the client is disconnected instead,
     /// because it would otherwise wait for messages that no subscription brings any more.
     pub(super) fn registered(&mut self, app: AppId, terminals: Vec<NewlyRegistered>) {
         for NewlyRegistered { id, no, former } in terminals {
@@ -100,15 +101,16 @@ impl Unbinder<'_> {
             if former.is_some() {
                 self.send_off(&who, Some(&id), binding, UnbindReason::Kicked);
             } else if let Some(link) = self.roster.edges.link(binding.edge) {
-                // Otherwise the resume does this.
+                // If the edge has no link, its resume does this instead.
                 self.roster.give_number(app, &id, no);
                 announce_number(self.cx, link, (app, id), binding.epoch, no);
             }
         }
     }
 
-    /// Handles the hint of a registration. If a purge has freed a former number since, another client may have used it, and
-    /// replaced the binding. The edges then resume, and report each connection by name.
+    /// Handles the hint of a registration. If a purge has since freed a client's former temporary number, another
+    /// client may have got that number and replaced the binding. In that case all links are closed, so that the edges
+    /// resume and report each connection by name.
     pub(super) fn registration_hinted(&mut self, app: AppId, mut terminals: Vec<NewlyRegistered>) {
         let hinted = terminals.len();
         terminals.retain(|NewlyRegistered { id, former, .. }| {
@@ -130,7 +132,8 @@ impl Unbinder<'_> {
         self.roster.revoked_apps.retain(|app| apps.contains(app));
         apps.retain(|app| self.roster.edges.all_live() && self.roster.presence().connected(*app) > 0);
         for app in apps.iter().take(UNBOUND_PER_STEP) {
-            // The hint with the revocation may come after this tick, and the first order decides the reason code.
+            // Revoke here too: the hint with the revocation may come after this tick, and the first frame that closes a
+            // connection decides its reason code.
             if self.roster.revoked_apps.insert(*app) {
                 self.roster.revoke(self.cx, *app, None, u64::MAX);
             }
@@ -153,7 +156,8 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
-            // Until the order arrives, the edge may write the member's shared pushes, and has returned none of them.
+            // Until the request to close arrives, the edge may write the member's shared pushes, and has returned none
+            // of them.
             let held = self.shares.held_by_any(&TerminalSet::one(no)).collect();
             let Self { cx, roster, handed, shares, .. } = self;
             Unreported { cx, roster, handed, shares }.record_exactly(held);

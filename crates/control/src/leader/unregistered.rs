@@ -5,7 +5,7 @@ use cluster_proto::{AppId, TerminalNo};
 use super::roster::Roster;
 use crate::{UnregisteredFrom, UnregisteredPart};
 
-/// Returns `None` while some edge has not reported its terminals.
+/// Returns one page of up to `limit` of an app's unregistered clients, or `None` while some edge is not live.
 ///
 /// Clients without a number come first. A client that gets a temporary number between two pages is therefore listed
 /// twice, rather than missed.

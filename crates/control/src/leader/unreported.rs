@@ -1,5 +1,5 @@
-//! Logs which pushes may have been written to connections whose edge has not reported that, so that no later recall,
-//! expiry or logout says that their terminals did not get them.
+//! Logs which pushes may have been written to a connection when its edge cannot report that in time, so that no later
+//! recall, expiry or logout says that the terminal did not get them.
 //!
 //! Normally the edge's receipts are committed before the leader learns that a connection has ended.
 
@@ -20,12 +20,14 @@ use super::{
 };
 
 const RECEIPTS_PER_COMMAND: usize = 256;
-/// The most blocks of 65,536 terminals in one receipt, which then takes at most 64 KiB and about half the weight of an entry.
+/// The most blocks of 65,536 terminals in one receipt, which then takes at most 64 KiB and about half the weight of an
+/// entry.
 const BLOCKS_PER_RECEIPT: u32 = 8;
-/// The most weight of the pushes that are recorded one by one for a lost edge. The rest shares one last push.
+/// The most total weight of the pushes that are logged one by one for a lost edge. The rest are logged together, as a
+/// set of terminals and the last push that any of them was handed.
 const EXACT_WEIGHT_MAX: u64 = 16 * ENTRY_WEIGHT_MAX;
 
-/// What logging a loss reads and changes. Below level 9, nothing is logged.
+/// The state that logging possibly written pushes borrows. Below level 9, nothing is logged.
 pub(super) struct Unreported<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) roster: &'a mut Roster,
@@ -34,7 +36,8 @@ pub(super) struct Unreported<'a> {
 }
 
 impl Unreported<'_> {
-    /// Records the connections of an incarnation that is about to end.
+    /// Logs the pushes that may have been written by an edge's incarnation that is about to end, and that its terminals
+    /// have lost their edge.
     pub(super) fn of_lost_edge(&mut self, node: NodeId) {
         self.of_unreachable_edge(node);
         let bound = self.roster.by_edge().get(&node).map(|edge| edge.bound.clone()).unwrap_or_default();
@@ -51,7 +54,8 @@ impl Unreported<'_> {
         }
     }
 
-    /// Records a terminal's last connection, if a new one replaces it before its edge has confirmed the end.
+    /// Logs the pushes that may have been written to a terminal's previous connection, if a new one replaces it before
+    /// its edge has confirmed the end.
     pub(super) fn of_replaced(&mut self, no: TerminalNo, old: Option<Binding>, is_unconfirmed: bool) {
         match old {
             Some(old) if !self.roster.edges.get(old.edge).is_some_and(Edge::is_live) => {
@@ -69,7 +73,8 @@ impl Unreported<'_> {
         }
     }
 
-    /// Records terminals whose edge has yet to get its receipts committed, which a withdrawal may overtake.
+    /// Logs all pushes in flight to these terminals as possibly written. Their connections have ended, but a withdrawal
+    /// may overtake their edge's uncommitted receipts.
     pub(super) fn of_ended(&mut self, ended: &TerminalSet) {
         let pushes = self.in_flight_to(ended).chain(self.shares.held_by_any(ended)).collect();
         self.record_exactly(pushes);

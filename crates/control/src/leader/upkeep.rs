@@ -1,5 +1,5 @@
-//! Runs the periodic tasks. A tick starts each task that is due, and its steps follow one another for as long as it has a
-//! backlog.
+//! Runs the periodic tasks. A tick starts each task that is due, and its steps follow one another for as long as it has
+//! a backlog.
 
 use cluster_proto::PushId;
 use raft_store::{Command, CommandBody};
@@ -25,7 +25,8 @@ impl Leader {
         self.find_missed_registrations();
     }
 
-    /// Gives some connected clients the numbers whose hints were lost.
+    /// Checks the next batch of clients that are bound without a number, and gives each that has been registered its
+    /// number. This makes up for lost hints.
     fn find_missed_registrations(&mut self) {
         for client in self.roster.next_possibly_registered() {
             let no = self.cx.tables.terminal_no(client.0, &client.1);
@@ -46,7 +47,8 @@ impl Leader {
         }
     }
 
-    /// Two tasks share each app's queue of releases or expiries, so either may have waited for the other's step.
+    /// Starts the task that shares a queue of releases or expiries with `answered`, because it may have waited for that
+    /// task's step.
     fn begin_other_task_of_queue(&mut self, answered: PeriodicTask) {
         match answered {
             PeriodicTask::ReleasePushes => self.begin_task(PeriodicTask::ReleaseCostly),
@@ -57,8 +59,9 @@ impl Leader {
         }
     }
 
-    /// Handles the result of a step. If it left items that were due before it began, the next step follows at once:
-    /// other proposals have had their turn. Newer items wait for the tick, so that a trickle costs few entries.
+    /// Handles the result of a step. If items remain that were due before the step began, the next step follows at
+    /// once, since other proposals have had their turn. Newer items wait for the next tick, so that a trickle costs few
+    /// log entries.
     pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &Answer) {
         let began_ms = self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.go_on(task);
@@ -142,7 +145,8 @@ impl Leader {
     }
 
     pub(super) fn deferred_answered(&mut self, result: &Answer) {
-        // A step that failed may yet free terminals, so all pulls and Binds are tried again after the next step and the last.
+        // A failed step may still be committed, and end the waits of unknown terminals. So all waiting pulls and Binds
+        // are retried after a failed step, the step that follows it, and the last step.
         let follows_failure = std::mem::replace(&mut self.has_step_failed, result.is_err());
         let freed = match result {
             Ok(Applied::Continued { freed }) if !follows_failure && self.cx.tables.deferred_len() > 0 => {
@@ -155,7 +159,7 @@ impl Leader {
         self.step_answered(PeriodicTask::ContinueDeferred, result);
     }
 
-    /// Does one step of at most `limit` items, and returns the command whose answer ends the step.
+    /// Does one step of at most `limit` items, and returns the command whose result ends the step, if there is one.
     fn proposal(&mut self, task: PeriodicTask, limit: u32) -> Option<(CommandBody, Waiting)> {
         let cx = &mut self.cx;
         let dispatched = self.dispatch.last();
@@ -163,7 +167,8 @@ impl Leader {
         let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
         let turns = self.turns.entry(task).or_default();
         let awaited = |body| (body, Waiting::PeriodicTask(task));
-        // A search proposes many commands, or none. An empty command behind them paces its pages by the log.
+        // A search proposes any number of commands. An empty command behind them makes its next page wait for their
+        // commit.
         let paged = |has_more: bool| has_more.then_some((CommandBody::Nothing, Waiting::Page(task)));
         match task {
             PeriodicTask::ExpirePushes => due::expire_pushes(cx, flight, turns, limit),

@@ -1,9 +1,9 @@
 //! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them.
 //! From level 9, a deletion and the registration of a connected client get such a list too.
 //!
-//! Apply counts the listed pushes as sent, and the others as dropped. So the list must stay complete until then: these
-//! terminals cannot pull the pushes that it covers. Newer pushes count as sent for a connected terminal, so that dispatch
-//! never has to wait.
+//! Apply counts the listed pushes as sent, and the others as dropped. So the list must stay complete until the command
+//! is applied: until then, these terminals cannot pull any push in the range of ids that the list covers. Newer pushes
+//! count as sent for a connected terminal, so that dispatch never has to wait.
 
 use std::collections::BTreeMap;
 
@@ -16,16 +16,18 @@ use super::{context::Context, output::Waiting, roster::Roster};
 
 /// The most pushes in flight that are searched for one list. Later ones count as sent.
 const SEARCHED_MAX: usize = 64 * 1024;
-/// The same for the bytes of one list.
+/// The size in bytes at which a list ends. Later pushes count as sent.
 const LIST_SIZE_MAX: usize = 64 * 1024;
-/// Beyond this many withheld terminals, all released pushes of further ones count as sent.
+/// The most terminals from which pushes are withheld. Beyond that, no list is made, and all released pushes of further
+/// terminals count as sent.
 const TERMINALS_MAX: usize = 256 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct UserChanges {
-    /// Each change's channel is closed once its command is queued for the log, or abandoned.
+    /// The terminals of each change, with a channel that is closed once its command is queued for the log, or
+    /// abandoned.
     proposing: Vec<(TerminalSet, oneshot::Sender<()>)>,
-    /// The number of changes under way, and the last push that they withhold.
+    /// For each terminal, the number of its changes in progress, and the last push that they withhold.
     terminals: BTreeMap<TerminalNo, (u32, PushId)>,
 }
 
@@ -70,8 +72,8 @@ impl UserChanges {
         HandedPushes { terminals, after, upto, pushes }
     }
 
-    /// Proposes an empty command behind the queued ones. Once it is applied they are decided, even if their callers have
-    /// left or timed out.
+    /// Proposes an empty command behind the changes that have been queued for the log. Once it is applied, their
+    /// outcome is final, even if their callers have left or timed out.
     pub(super) fn tick(&mut self, cx: &mut Context) {
         let queued = self.proposing.extract_if(.., |(_, proposing)| proposing.is_closed());
         let changes: Vec<_> = queued.map(|(terminals, _)| terminals).collect();
@@ -80,7 +82,7 @@ impl UserChanges {
         }
     }
 
-    /// Returns the terminals whose pulls may continue.
+    /// Ends these changes, and returns the terminals that have no other in progress, so that their pulls may continue.
     pub(super) fn end(&mut self, changes: &[TerminalSet]) -> TerminalSet {
         let mut released = TerminalSet::new();
         for no in changes.iter().flat_map(TerminalSet::iter) {

@@ -1,8 +1,8 @@
-//! Tracks the pushes that must not be sent while a command that settles them is being committed: a recall, a collapse, a
-//! logout, a [change of user](super::user_changes) or a [drop](super::drops).
+//! Tracks the pushes that must not be sent while a command that settles them is being committed: a recall, a collapse,
+//! a logout, a [change of user](super::user_changes) or a [drop](super::drops).
 //!
-//! Such a command depends on which terminals have the push in flight. It stays correct only if no other terminal gets the
-//! push between proposing the command and learning its outcome.
+//! Such a command depends on which terminals have the push in flight. It stays correct only if no other terminal gets
+//! the push between proposing the command and learning its outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
 //! Dispatches pushes that are for a few terminals each, in bundles and without decoding their messages.
 //!
-//! A push that needs anything more for any of its terminals is decoded, and dispatched like any other.
+//! If a push needs more than that for any of its terminals, such as a wait, a trace or an older edge, it is decoded and
+//! dispatched like any other.
 
 use cluster_proto::{
     AppId, Level, TerminalSet,
@@ -14,7 +15,7 @@ use tables::effect::{AcceptedPush, DIRECT_TARGETS_MAX};
 use super::{Dispatcher, before};
 use crate::leader::{event::LinkId, quiet_profiles::AppHours, timings::Dispatching};
 
-/// A head that is dispatched but not sent yet.
+/// A push to one terminal that has been dispatched, and waits to be sent in a bundle.
 struct Unsent {
     link: LinkId,
     head: DirectPush,
@@ -35,7 +36,7 @@ enum Route {
     Nowhere,
 }
 
-/// The routes of a push's heads, in their order.
+/// The route for each target of a push, in the order of its `DirectPush` heads.
 type Routes = [Route; DIRECT_TARGETS_MAX];
 
 impl Dispatcher<'_> {
@@ -58,7 +59,8 @@ impl Dispatcher<'_> {
             self.state.last = push;
             let mut handed = TerminalSet::new();
             for (head, route) in heads.iter().zip(&routes) {
-                // A member may have subscriptions of its own, so the two kinds of bundle must not overtake each other.
+                // A share's member may also have subscriptions of its own, so the bundles for shares and those for
+                // terminals must not overtake each other.
                 match *route {
                     Route::Link(link) => {
                         self.flight.shares.flush(self.cx);
@@ -89,13 +91,14 @@ impl Dispatcher<'_> {
         self.flight.shares.flush(self.cx);
     }
 
-    /// Reads an app's quiet hours once for consecutive pushes.
+    /// Returns an app's default quiet hours. `last` caches them for consecutive pushes of the same app.
     fn hours_of(&mut self, app: AppId, last: &mut Option<(AppId, Option<AppHours>)>) -> Option<AppHours> {
         last.take_if(|(last, _)| *last != app);
         last.get_or_insert_with(|| (app, self.state.quiet.hours_of(self.cx, app))).1
     }
 
-    /// Returns `false` if the push cannot be dispatched in bundles.
+    /// Fills `routes` with the route for each target of a push. Returns `false` if the push cannot be dispatched in
+    /// bundles.
     fn find_routes(
         &mut self,
         heads: &[DirectPush],
@@ -148,7 +151,8 @@ impl Dispatcher<'_> {
         fields.publisher.is_none() && self.obeys_quiet_hours(fields.app, fields.kind, push.head())
     }
 
-    /// Returns `None` if the push may be traced, or must go to a second edge or to one that takes no bundle.
+    /// Returns the route for one target, or `None` if the push needs ordinary dispatch: it may be traced, another edge
+    /// has best-effort subscribers for it, or the target's edge is not live or does not support bundles.
     fn route(&self, push: &DirectPush, message: EncodedMessage<'_>) -> Option<Route> {
         let roster = self.flight.roster;
         let binding = roster.presence().numbered(push.target).filter(|binding| binding.live || push.urgent);
@@ -186,7 +190,8 @@ impl Dispatcher<'_> {
     }
 }
 
-/// Returns how many heads the next frame takes. Those of one push stay together, and each repeats the message.
+/// Returns how many entries from the start of `unsent` fit in one frame. The entries of one push stay together, and
+/// each counts with a copy of the message.
 fn frame_len(unsent: &[Unsent]) -> usize {
     const _: () = assert!(DIRECT_TARGETS_MAX <= BUNDLE_LEN_MAX);
     let (mut len, mut bytes) = (0, 0);

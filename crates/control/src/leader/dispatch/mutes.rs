@@ -19,7 +19,7 @@ use crate::{
 /// meanwhile is checked again.
 const TERMINALS_PER_MS: u64 = 1_000;
 
-/// The checks that can be reused, at most one per link and app.
+/// The recent checks of which terminals are in quiet hours, kept for reuse. There is at most one per link and app.
 #[derive(Debug, Default)]
 pub(super) struct Mutes(BTreeMap<(LinkId, AppId), Checked>);
 
@@ -33,6 +33,7 @@ struct Checked {
 }
 
 impl Mutes {
+    /// Tells an edge which of its terminals in `app` are in quiet hours, and so must get no best-effort copy of `push`.
     /// Must be called right before the push is sent to that edge.
     pub(super) fn send(&mut self, cx: &mut Context, roster: &Roster, node: NodeId, app: AppId, push: PushId) {
         let Some(edge) = roster.edges.get(node).filter(|edge| edge.speaks(Level::V0_3)) else { return };
@@ -41,7 +42,7 @@ impl Mutes {
         self.0.retain(|_, checked| now_ms < checked.until_ms);
         let defaults = cx.tables.profile_defaults(app);
         let earlier = self.0.remove(&(link, app)).filter(|checked| checked.defaults == defaults);
-        // Read before the profiles, so that the next push sees a change in between.
+        // Read the change counter before the profiles, so that the next push sees a change made in between.
         let (profile_changes, changed) =
             cx.tables.profile_changes(earlier.as_ref().map(|checked| checked.profile_changes));
         let (mut checked, is_addition) = match earlier.zip(changed) {

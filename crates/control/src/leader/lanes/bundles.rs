@@ -29,7 +29,7 @@ use crate::leader::{
 type Received<'a> = (&'a Bundle<BundledPublish>, Vec<Option<Predecessor>>, &'a [Option<PublishOptions>]);
 
 impl Lanes {
-    /// The messages that the leader refuses stay out of the log.
+    /// Checks each message of an edge's bundle, and proposes the bundle without the messages that the leader refuses.
     pub(super) fn publish_bundle(
         &mut self,
         cx: &mut Context,
@@ -44,7 +44,7 @@ impl Lanes {
         let (mut refused_bits, mut previous) = (0, None);
         for (index, (BundledPublish { terminal, ttl_ms }, message)) in bundle.iter().enumerate() {
             let app = message.app();
-            // The messages of one read from a connection follow each other.
+            // Consecutive messages often have the same publisher, so reuse the result of its checks.
             previous.take_if(|(from, _, _)| *from != (app, terminal));
             let (_, publisher, is_superseded) = *previous.get_or_insert_with(|| {
                 let is_superseded = may_be_superseded && is_replaced(cx, roster, origin.edge, app, terminal);
@@ -96,7 +96,7 @@ pub(in crate::leader) fn published(
     let Ok(Applied::Bundle(applied)) = result else {
         return not_applied(cx, edges, dispatch, publishing, result);
     };
-    // An earlier proposal has decided a part of the bundle.
+    // A part of the bundle was already applied by an earlier proposal.
     if applied.iter().any(|result| matches!(result, Applied::Duplicate)) {
         return not_applied(cx, edges, dispatch, publishing, &Ok(Applied::Duplicate));
     }
@@ -137,7 +137,8 @@ fn accepted(applied: Option<&Applied>) -> Result<(PushId, bool), RefuseReason> {
     }
 }
 
-/// The proposal has failed, or the bundle was committed before. In that case the tables know which messages were refused.
+/// Handles a bundle that this proposal did not apply. If it was committed before, responds with the refusals that the
+/// tables have recorded. If the proposal failed, closes the link.
 fn not_applied(
     cx: &mut Context,
     edges: &Edges,

@@ -16,7 +16,8 @@ use crate::leader::{
     event::{Action, LinkId},
 };
 
-/// Must precede the response. `results` has the result of each proposed message, with its index in the bundle.
+/// Tells the edge which responses to delay, and for how long. Must be called before the response is sent. `results` has
+/// the result of each proposed message, with its index in the bundle.
 pub(super) fn announce<'a>(
     cx: &mut Context,
     edges: &Edges,
@@ -37,7 +38,7 @@ pub(super) fn announce<'a>(
         ms.into_iter().for_each(|ms| *by_delay.entry(ms).or_default() |= 1 << index);
     }
     if !by_delay.is_empty() && edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_4)) {
-        // The first delay of a connection counts, so the longest comes first.
+        // The edge uses only the first delay that it gets for a connection, so send the longest first.
         for (ms, messages) in by_delay.into_iter().rev() {
             let result = Ok(PublishOutcome::Delay { messages, ms });
             cx.out.push(Action::Published(link, Published { seq, result }));

@@ -24,7 +24,7 @@ pub(in crate::leader) struct Parts(BTreeMap<(LinkId, u64), Divided>);
 #[derive(Debug)]
 struct Divided {
     bundle: PublishingBundle,
-    /// One for each part. They may arrive in any order.
+    /// The result of each part, once it has arrived. Results may arrive in any order.
     results: Vec<Option<Answer>>,
 }
 
@@ -67,7 +67,7 @@ impl Parts {
         self.0.insert(key, Divided { bundle, results: ends.iter().map(|_| None).collect() });
     }
 
-    /// Returns the bundle with its result, once all its parts have one.
+    /// Records the result of one part. Returns the bundle with the combined result once every part has one.
     pub(in crate::leader) fn answered(
         &mut self,
         cx: &mut Context,
@@ -75,7 +75,8 @@ impl Parts {
         result: Answer,
     ) -> Option<(PublishingBundle, Answer)> {
         if !matches!(result, Ok(Applied::Bundle(_) | Applied::Duplicate)) {
-            // At once, or the gap that later commands meet would end the edge's incarnation.
+            // Close the link at once. Otherwise later commands would find a gap in the lane, which ends the edge's
+            // incarnation.
             give_up_link(cx, key.0, &result);
         }
         let results = &mut self.0.get_mut(&key)?.results;
@@ -84,7 +85,7 @@ impl Parts {
             return None;
         }
         let Divided { bundle, mut results } = self.0.remove(&key)?;
-        // If any part may still be committed, that is the result.
+        // If the outcome of any part is unknown, so is that of the bundle.
         results.sort_by_key(|result| !matches!(result, Some(Err(ProposeError::Unknown(_)))));
         let mut all = Vec::new();
         for result in results.into_iter().flatten() {

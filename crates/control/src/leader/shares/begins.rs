@@ -1,9 +1,10 @@
-//! Ensures, from level 9, that only one member's session can resume the QoS 2 PUBLISH of a share's push ([MQTT-4.8.2-5]).
+//! Ensures, from level 9, that only one member's session can resume the QoS 2 PUBLISH of a share's push
+//! ([MQTT-4.8.2-5]).
 //!
 //! A `Begin` can reach the log after the end of its connection, and its edge may be lost before it sends `Complete`. So
-//! the leader decides when it proposes the step. If another member may have the push, the exchange is recorded as ending
-//! without PUBLISH. Otherwise the push is given to no other member until the tables show the step's outcome. If the
-//! member's session has ended by then, apply settles the push as sent.
+//! the leader decides who keeps the push at the time when it proposes the `Begin`. If another member may have the push,
+//! the exchange is recorded as ending without PUBLISH. Otherwise the push is given to no other member until the tables
+//! show the step's outcome. If the member's session has ended by then, apply settles the push as sent.
 
 use cluster_proto::{
     Level, NodeId, PushId, TerminalNo,
@@ -23,7 +24,8 @@ pub(super) struct ProposedBegin {
 }
 
 impl Shares {
-    /// Returns the steps to propose for a batch: the edge's own, and a `Receive` after each `Begin` that is too late.
+    /// Returns the QoS 2 steps to propose for a batch of receipts. These are the edge's own steps, plus a `Receive`
+    /// after each `Begin` for a push that another member may have, which ends that exchange without PUBLISH.
     pub(in crate::leader) fn screen_steps(
         &mut self,
         cx: &Context,
@@ -54,7 +56,8 @@ impl Shares {
         steps
     }
 
-    /// Handles the result of proposing a batch. A failed proposal may still be committed, but not after a later entry.
+    /// Forgets the proposed `Begin` steps of a batch once its outcome is final. A failed proposal may still be
+    /// committed until a later entry is applied, so after a failure this first waits for an empty command.
     pub(in crate::leader) fn steps_answered(
         &mut self,
         cx: &mut Context,

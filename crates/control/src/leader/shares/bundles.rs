@@ -14,7 +14,7 @@ use crate::leader::{context::Context, event::LinkId};
 pub(super) struct Unsent(BTreeMap<LinkId, OpenBundle<AssignedPush>>);
 
 impl Unsent {
-    /// Returns a bundle that has room, to which the caller must add a push.
+    /// Returns the link's open bundle, after sending the previous one if it is full. The caller must add a push to it.
     pub(super) fn of_link(&mut self, cx: &mut Context, link: LinkId) -> &mut OpenBundle<AssignedPush> {
         let open = self.0.entry(link).or_default();
         if open.is_full() {

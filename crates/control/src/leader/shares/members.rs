@@ -1,10 +1,12 @@
-//! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes that they hold.
+//! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes that they
+//! hold.
 //!
-//! The pushes of a member that disconnects go to another member, first and in order. From level 9, that happens at its
-//! `Unbind`, which follows the receipts for all that it was written. No later connection takes a push that was still on its
-//! way, because that arrives before the page that makes the connection live.
+//! The pushes of a member that disconnects go to other members, in order and ahead of newer pushes. From level 9, that
+//! happens at the member's `Unbind`, which follows the receipts for all that was written to it. A push that was still
+//! on its way to the edge cannot reach the member's next connection, because it arrives before the page that makes that
+//! connection live.
 //!
-//! Below level 9, and if the leader ends the binding itself, it first waits 400 ms for the last receipts.
+//! Below level 9, or if the leader ends the binding itself, the leader first waits 400 ms for the last receipts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +21,8 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// How long an ended connection keeps its pushes, because its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
-/// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it. On a link
-/// of level 9, the wait begins only with a receipt that does not settle the push.
+/// The longest wait for a receipt that an edge has reported in its resume, if the member that held the push is unknown.
+/// On a link of level 9, this time starts only when a receipt arrives that does not settle the push.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// A member whose connection has ended. It keeps its pushes until its last receipts have had time to arrive.
@@ -28,24 +30,27 @@ const REPORTED_RECEIPT_MS: u64 = 10_000;
 pub(super) struct Leaving {
     at_ms: u64,
     edge: NodeId,
-    /// Its session ends with the connection, and its edge has reported that. The edge first returns the unwritten pushes.
+    /// Whether every push that the member still holds after its last receipts was written. This is so if its edge has
+    /// reported that the session ends with the connection, because the edge first returns the unwritten pushes.
     has_written_rest: bool,
 }
 
-/// Why a share holds a push in place of a member.
+/// Why a share itself is recorded as the holder of a push, which keeps the push from being assigned to any member.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum InPlace {
     /// The member has reconnected, and the receipts of its last connection may still come.
     Reconnected(Leaving),
     /// An edge has reported a receipt in its Resume, and this leader never knew the member.
     ReportedReceipt { until_ms: u64 },
-    /// The same on a link of level 9. The wait ends with the receipt, or when this edge resumes again or is lost.
+    /// A receipt is awaited from `edge`, over a link of level 9. The wait ends with the receipt, or when that edge
+    /// resumes again or is lost.
     ReceiptFrom {
         edge: NodeId,
-        /// The member may have no persistent session, so the log need not show a QoS 2 exchange that it has begun.
+        /// Whether the member may have had no persistent session, so that the log may lack a QoS 2 exchange that it
+        /// began.
         is_unrecorded: bool,
     },
-    /// The leader has closed the member's connection, which may have been written the push with QoS 2.
+    /// The leader has closed the member's connection, to which the push may have been written with QoS 2.
     Closing { until_ms: u64 },
 }
 
@@ -60,7 +65,8 @@ impl InPlace {
 }
 
 impl Shares {
-    /// Sets whether a member can be assigned pushes. A paused member cannot.
+    /// Sets whether a member can be assigned pushes. A member that is paused for an UNSUBSCRIBE cannot, whatever `live`
+    /// says.
     pub(in crate::leader) fn set_live(&mut self, no: TerminalNo, live: bool) {
         self.turns.set_live(no, live && !self.paused.contains_key(&no));
     }
@@ -109,7 +115,8 @@ impl Shares {
         }
     }
 
-    /// A connected member has unsubscribed. The pushes that its session has not written go to other members.
+    /// Removes a connected member that has unsubscribed from `share`. The pushes that its session has not written go to
+    /// other members.
     fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
         let held = self.turns.leave(share, member);
         if !cx.tables.is_share(share) {
@@ -122,7 +129,8 @@ impl Shares {
         }
     }
 
-    /// Called for a share's first connected member. The exchanges that absent members have begun stay with them.
+    /// Records the disconnected members of a share as the holders of the pushes whose QoS 2 exchanges they have begun.
+    /// Called when the share gets its first connected member.
     fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
         for (member, _) in cx.tables.share_members(share) {
             for delivery in cx.tables.outbound(member) {
@@ -172,9 +180,12 @@ impl Shares {
         }
     }
 
-    /// A terminal is being bound. `present`: its session continues, and the deliveries that it resumes are claimed after this.
+    /// Returns the pushes of a member's previous connection to their shares when the terminal is bound again. If
+    /// `present`, its session continues, and the caller must then `claim` the deliveries that it resumes. Otherwise the
+    /// pushes whose QoS 2 exchange had begun are settled.
     pub(in crate::leader) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
-        // Until the last receipts are in, it is unknown whether these were written, and so may go to nobody else.
+        // Until the last receipts arrive, it is unknown whether these QoS 2 pushes were written, so no other member may
+        // get them.
         if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| leaving.has_written_rest) {
             for (push, share) in self.turns.held_with_qos_2(no) {
                 self.turns.hold_in_place(share, push);
@@ -188,8 +199,8 @@ impl Shares {
         }
     }
 
-    /// A connection got a temporary number with its first subscription. A member that has just left may have had that
-    /// number, and the end of the wait for its receipts must not remove the new one.
+    /// Ends the wait for a departed member's receipts if its temporary number `no` has just been given to a new
+    /// connection. Otherwise the end of that wait would remove the new member.
     pub(in crate::leader) fn number_reused(&mut self, cx: &mut Context, no: TerminalNo) {
         if self.leaving.contains_key(&no) {
             self.member_rebound(cx, no, false);
@@ -208,8 +219,8 @@ impl Shares {
         self.refresh_member(cx, roster, handed, no);
     }
 
-    /// Called when a resuming edge is told to close a member's connection. The member's exclusive pushes are not
-    /// reassigned until [`Self::restore`] knows whether the edge has them.
+    /// Removes a member whose connection a resuming edge is told to close. Its QoS 2 pushes that only that edge knows
+    /// about (`held_exclusively`) are not reassigned until [`Self::restore`] knows whether the edge has them.
     pub(in crate::leader) fn member_not_restored(
         &mut self,
         cx: &Context,
@@ -227,8 +238,9 @@ impl Shares {
         self.member_gone(no);
     }
 
-    /// Called just before [`Self::restore`] with the terminals that the edge no longer reports. A receipt names no member, so
-    /// this notes which kind of session held each QoS 2 push.
+    /// Removes the members in `nos`, which a resuming edge no longer reports. Their shares keep their QoS 2 pushes, and
+    /// note whether the session was persistent, because a receipt names no member. Called just before
+    /// [`Self::restore`].
     pub(in crate::leader) fn members_not_reported(
         &mut self,
         cx: &Context,
@@ -248,8 +260,8 @@ impl Shares {
         }
     }
 
-    /// Called when a resume reports a newer connection of a member that is bound at `node`. The QoS 2 pushes that the older
-    /// one may have written wait for that edge's receipts.
+    /// Removes a member that is bound at `node`, because another edge's resume has reported a newer connection. The
+    /// QoS 2 pushes that the older connection may have written wait for the receipts of `node`.
     pub(in crate::leader) fn member_superseded(
         &mut self,
         cx: &Context,
@@ -316,7 +328,8 @@ impl Shares {
                 self.turns.set_assignment(share, push, assignment);
             }
         }
-        // At any level, such an edge has receipts for pushes that stay pending, so no member must be guessed as a holder.
+        // An edge of level 9 also sends receipts for pushes that stay pending, at any cluster level. So wait for its
+        // receipt instead of guessing which member holds the push.
         let sends_unacknowledged = roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4));
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
@@ -342,14 +355,16 @@ impl Shares {
                 }
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
-                // The edge does not report a push for its numbered receipt.
+                // An edge does not report a push whose only receipt names an assignment, so this push's receipt will
+                // name none.
                 self.turns.set_assignment(share, push, None);
             }
         }
         conflicts
     }
 
-    /// Lets the share hold a push until the receipt of a member that has since unsubscribed or disconnected is committed.
+    /// Keeps a push from being assigned until the receipt of a member that has since unsubscribed or disconnected is
+    /// committed.
     fn await_receipt(
         &mut self,
         cx: &Context,
@@ -365,8 +380,8 @@ impl Shares {
         }
     }
 
-    /// Ends the waits for an edge's receipts, and returns the pushes that are still held for them, each with its share and
-    /// whether its exchange may be unrecorded.
+    /// Ends the waits for an edge's receipts, and returns the pushes that are still held for them, each with its share
+    /// and whether its exchange may be unrecorded.
     fn take_awaited_from(&mut self, node: NodeId) -> BTreeMap<(PushId, TerminalNo), bool> {
         let ended = self
             .held_in_place
@@ -377,7 +392,9 @@ impl Shares {
             .collect()
     }
 
-    /// Ends the wait for the reported receipts that leave their pushes pending, so that other members get those.
+    /// Limits the wait for each push that an edge's receipts report as `Unacknowledged` without settling it, so that
+    /// another member gets the push. With QoS 2 the wait ends after `REPORTED_RECEIPT_MS`, and otherwise at the next
+    /// tick.
     pub(in crate::leader) fn note_unacknowledged(&mut self, cx: &Context, node: NodeId, items: &[Receipt]) {
         if self.held_in_place.is_empty() {
             return;
@@ -402,8 +419,8 @@ impl Shares {
         }
     }
 
-    /// Called when the receipts that an edge has reported will never come. A QoS 2 push goes to another member only if
-    /// the log would show that it was written.
+    /// Ends the waits for the receipts of a lost edge. The pushes go to other members, except that a QoS 2 push is
+    /// settled as sent if it may have been written without a record in the log.
     pub(in crate::leader) fn receipts_lost(&mut self, cx: &Context, node: NodeId) {
         let awaited = self.take_awaited_from(node);
         let unrecorded = awaited.iter().filter_map(|(key, is_unrecorded)| is_unrecorded.then_some(*key));
@@ -413,7 +430,8 @@ impl Shares {
         }
     }
 
-    /// Returns whether [`Self::await_receipt`] holds this push.
+    /// Returns whether [`Self::await_receipt`] or a similar wait for an edge's receipt keeps this push from being
+    /// assigned.
     pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.holder(share, push) == Some(share)
             && matches!(
@@ -422,7 +440,8 @@ impl Shares {
             )
     }
 
-    /// Returns whether [`Self::member_closing`] holds this push, and `member` has no session that could resume it.
+    /// Returns whether [`Self::member_closing`] keeps this push from being assigned, and `member` has no persistent
+    /// session that could resume it.
     pub(super) fn is_held_for_ended(
         &self,
         cx: &Context,
@@ -454,7 +473,7 @@ impl Shares {
         members.into_iter().for_each(|no| self.turns.set_live(no, false));
     }
 
-    /// An edge has been restored: its live members are given pushes again.
+    /// Lets the live members of an edge be assigned pushes again, once the edge is restored.
     pub(in crate::leader) fn members_reachable(&mut self, roster: &Roster, node: NodeId) {
         let Some(terminals) = roster.by_edge().get(&node) else { return };
         let members: Vec<_> = self.turns.members().filter(|no| terminals.live.contains(*no)).collect();
@@ -500,9 +519,10 @@ impl Shares {
         }
     }
 
-    /// Settles the QoS 2 pushes that a departed member still holds. They were written, because its edge has returned
-    /// the rest, so no other member may get them ([MQTT-4.8.2-5]). A persistent session has recorded the deliveries
-    /// that it began, and an edge after 0.2.0 settles such a push itself.
+    /// Settles as sent the QoS 2 pushes that a departed member still holds. They were written, because its edge has
+    /// returned the rest, so no other member may get them ([MQTT-4.8.2-5]). This is not needed for a persistent
+    /// session, which records the deliveries that it begins, or for an edge newer than 0.2.0, which settles such a push
+    /// itself.
     fn settle_written(
         &mut self,
         cx: &Context,
@@ -515,8 +535,8 @@ impl Shares {
         }
     }
 
-    /// Returns the QoS 2 pushes, each with its share, of which only a member's edge knows whether they were written,
-    /// because the member's session records no exchanges.
+    /// Returns the QoS 2 pushes that a member without a persistent session holds, each with its share. Such a session
+    /// records no exchanges, so only the member's edge knows whether they were written.
     pub(in crate::leader) fn held_exclusively(
         &self,
         cx: &Context,
@@ -527,8 +547,8 @@ impl Shares {
         if is_unrecorded { with_qos_2(cx, held) } else { Vec::new() }
     }
 
-    /// Returns whether a member's connection may still begin a QoS 2 exchange for a share. Its edge then writes the push
-    /// as soon as it gets `Committed`, which can overtake the order to close the connection.
+    /// Returns whether a member's connection may still begin a QoS 2 exchange for a share. Its edge then writes the
+    /// push as soon as it gets `Committed`, which can overtake the request to close the connection.
     pub(in crate::leader) fn may_begin_exchange(
         &self,
         cx: &Context,
@@ -542,16 +562,16 @@ impl Shares {
                 || cx.tables.memberships(member).into_iter().any(|(_, granted)| granted == Qos::ExactlyOnce))
     }
 
-    /// Called when no edge will report the pushes written to these terminals. Their exclusive pushes go to no other
-    /// member ([MQTT-4.8.2-5]).
+    /// Settles as sent the QoS 2 pushes that these terminals hold without a persistent session, because no edge will
+    /// report whether they were written. They must go to no other member ([MQTT-4.8.2-5]).
     pub(in crate::leader) fn members_lost(&mut self, cx: &Context, terminals: &TerminalSet) {
         let members = self.turns.members().filter(|no| terminals.contains(*no));
         let held = members.flat_map(|member| self.held_exclusively(cx, member)).collect();
         self.settle_as_sent(cx, held);
     }
 
-    /// Called when the leader closes a member's connection and forgets its binding. What the member holds exclusively waits
-    /// for its edge's receipt.
+    /// Keeps the QoS 2 pushes that a member without a persistent session holds from being reassigned, while its edge's
+    /// receipt may arrive. Called when the leader closes the member's connection and forgets its binding.
     pub(in crate::leader) fn member_closing(&mut self, cx: &Context, member: TerminalNo) {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         for (push, share) in self.held_exclusively(cx, member) {
@@ -571,7 +591,8 @@ impl Shares {
         self.found_begun.push((held, cx.tables.session(held.member).map(|it| it.session)));
     }
 
-    /// Gives back the pushes whose exchange has ended without PUBLISH, and settles those whose session has ended.
+    /// Checks the exchanges in `found_begun` of the selected members. A push returns to its share if its exchange has
+    /// ended without PUBLISH, and is settled if the member's session has ended.
     pub(super) fn check_found_begun(&mut self, cx: &Context, is_selected: impl Fn(TerminalNo) -> bool) {
         self.found_begun.retain(|&(SharedInFlight { push, share, member }, session)| {
             if !is_selected(member) {
@@ -593,7 +614,7 @@ impl Shares {
         });
     }
 
-    /// Releases the begun exchanges of disconnected members once the push is settled or the session has ended.
+    /// Forgets the begun QoS 2 exchanges of disconnected members once the push is settled or the session has ended.
     pub(in crate::leader) fn check_absent_members(&mut self, cx: &mut Context) {
         self.check_found_begun(cx, |_| true);
         for (member, held) in self.turns.absent() {
@@ -624,7 +645,8 @@ impl Shares {
     }
 }
 
-/// Returns the frame that asks a member for a push that is still owed to its share. An older edge knows only withdrawals.
+/// Returns the frame that asks a member's edge to return a push that is still owed to its share. An edge below level 8
+/// gets a withdrawal instead.
 fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>) -> Deliver {
     let edge = roster.edge_of(held.member).and_then(|node| roster.edges.get(node));
     match edge.is_some_and(|edge| edge.speaks(Level::V0_3)) {
@@ -638,7 +660,8 @@ fn reports_writes(cx: &Context, roster: &Roster, node: NodeId) -> bool {
     cx.tables.level() >= Level::V0_4 && roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4))
 }
 
-/// Returns whether a member's session is persistent, so that it is written a QoS 2 push only once its `Begin` is committed.
+/// Returns whether a member's session is persistent. If so, a QoS 2 push is written to it only once its `Begin` is
+/// committed.
 fn records_exchanges(cx: &Context, member: TerminalNo) -> bool {
     cx.tables.session(member).is_some_and(|it| it.expiry_s != 0)
 }

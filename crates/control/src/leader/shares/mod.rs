@@ -1,11 +1,12 @@
-//! Delivers pushes to shared subscriptions (shares). The state machine in `fabric_core::link::shares` chooses the member;
-//! this module feeds it from the tables, and sends its decisions to the edges.
+//! Delivers pushes to shared subscriptions (shares). The state machine in `fabric_core::link::shares` chooses the
+//! member; this module feeds it from the tables, and sends its decisions to the edges.
 //!
 //! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to an edge and
 //! never counts as online: each push goes to one of its members, and each QoS 0 message to one live member.
 //!
-//! On a link of level 8, each assignment has a number, so that a late response to one does not return the push from its
-//! next member. A member that returns a push is skipped until its next receipt, or for 200 ms.
+//! On a link of level 8, each assignment of a push to a member has a number, so that a late response to an old
+//! assignment does not take the push from its next member. A member that returns a push is skipped until its next
+//! receipt, or for 200 ms.
 //!
 //! On a link of level 9, small messages travel in bundles, and the edge returns credit for each acknowledgement.
 
@@ -43,7 +44,7 @@ use super::{
 
 /// The most reads of the tables for one share after one event. The remaining work continues after the next event.
 const READS_PER_EVENT_MAX: usize = 64;
-/// The number of pushes found by those reads after which no further read starts.
+/// Once this many pushes have been read for one share after one event, no further read starts.
 const PUSHES_PER_EVENT_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
@@ -52,18 +53,20 @@ pub(super) struct Shares {
     turns: ShareTurns,
     /// The members whose connection has ended, and whose last receipts may still arrive.
     leaving: BTreeMap<TerminalNo, members::Leaving>,
-    /// The pushes that their share holds in place of a member.
+    /// The pushes that must not be assigned for now, by push and share. The share itself is recorded as their holder.
     held_in_place: BTreeMap<(PushId, TerminalNo), members::InPlace>,
-    /// The members that are given nothing, each with the number of its UNSUBSCRIBE requests under way.
+    /// The members that are assigned no pushes, each with the number of its UNSUBSCRIBE requests that are being
+    /// committed.
     paused: BTreeMap<TerminalNo, u32>,
     queues: ShareQueues,
     unsent: Unsent,
-    /// See [`Self::take_drops`].
+    /// The receipts that the leader has made itself to settle shares' pushes, until [`Self::take_drops`] takes them.
     drops: Vec<Receipt>,
     last_assignment: Option<Assignment>,
     /// The proposed `Begin` steps, by push and share. Bounded by the batches of receipts that are being committed.
     begins: BTreeMap<(PushId, TerminalNo), begins::ProposedBegin>,
-    /// The held pushes whose exchange was found in the tables or in `begins`. Such an exchange may end without a receipt.
+    /// The pushes whose QoS 2 exchange was found in the tables or in `begins`, each with the member's session at that
+    /// time. Such an exchange may end without a receipt.
     found_begun: Vec<(SharedInFlight, Option<SessionId>)>,
 }
 
@@ -185,7 +188,8 @@ impl Shares {
         may_be_begun: bool,
     ) {
         let push = row.head.id();
-        // The leader misses a committed Begin if the link or the response was lost, or if an earlier leader received it.
+        // The leader misses a committed Begin if the link or the response was lost, or if an earlier leader received
+        // it.
         if (may_be_begun || self.begins.contains_key(&(push, share)))
             && self.turns.holder(share, push).is_none()
             && let Some(member) = self.begun_by(cx, push, share)
@@ -292,7 +296,8 @@ impl Shares {
         }
     }
 
-    /// A QoS 0 message goes to one member of each share it matches, behind the share's pushes that it follows.
+    /// Relays a QoS 0 message to one member of each matching share. The message is queued while the share has
+    /// unassigned pushes that it must not overtake.
     pub(super) fn relay(&mut self, cx: &mut Context, roster: &Roster, transient: &Transient, order: Order) {
         let mut members: BTreeMap<LinkId, Vec<TerminalNo>> = BTreeMap::new();
         for share in cx.tables.shares_matching(transient.app, &transient.topic) {
@@ -316,7 +321,8 @@ impl Shares {
         }
     }
 
-    /// Sends the QoS 0 messages that wait for nothing any more, or only for pushes before `next`.
+    /// Sends a share's queued QoS 0 messages that need not wait for any unassigned push, or only for pushes before
+    /// `next`.
     fn send_queued(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, next: PushId) {
         while let Some(Queued { order, transient, since_ms }) =
             self.queues.pop_if(share, |after| after < next || !self.turns.has_backlog(share, after))
@@ -336,8 +342,8 @@ impl Shares {
         }
     }
 
-    /// Chooses the member for a QoS 0 message. A new member takes its turn while it waits to be recorded as connected, and
-    /// one that is catching up gets the message if there is no other.
+    /// Chooses the member for a QoS 0 message. A new member takes its turn while it waits to be recorded as connected,
+    /// and one that is catching up gets the message if there is no other.
     fn pick_linked(
         &mut self,
         cx: &Context,
@@ -362,7 +368,8 @@ impl Shares {
         }
     }
 
-    /// Removes the responses to assignments that have ended, and turns the other returns into `NotWritten`.
+    /// Filters the receipts with which edges return shares' pushes: removes those for assignments that have ended, and
+    /// turns the other `Returned` outcomes into `NotWritten`.
     pub(super) fn screen(&self, items: &mut Vec<Receipt>) {
         items.retain_mut(|item| {
             let named = match item.outcome {
@@ -411,7 +418,8 @@ impl Shares {
             }
         }
         if !self.found_begun.is_empty() {
-            // The return of such a push names an assignment that this leader does not know, and the session may end next.
+            // An edge returns a push in `found_begun` under an assignment that this leader does not know, so check
+            // those pushes now, before the session may end.
             let completed = receipts.steps.iter().filter(|step| step.step == Step::Complete);
             let members: BTreeSet<_> = completed.map(|step| step.no).collect();
             self.check_found_begun(cx, |member| members.contains(&member));
@@ -428,8 +436,8 @@ impl Shares {
     ) {
         let push = item.push;
         if item.outcome == Outcome::NotWritten {
-            // The receipt of an earlier holder does not concern the present one. An absent member keeps a push only for
-            // its exchange, which the edge ends before it returns the push.
+            // The receipt of an earlier holder does not concern the present one. A disconnected member keeps a push
+            // only for its QoS 2 exchange, which the edge ends before it returns the push.
             let holder = self.turns.holder(share, push).filter(|no| {
                 roster.is_bound_at(*no, node)
                     || self.leaving.contains_key(no)
