@@ -74,7 +74,8 @@ impl Changer<'_> {
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
             SessionAnswer::Reply(_) => Err(RefuseReason::Unavailable),
-            // The change is committed, but its response was lost. An empty SUBSCRIBE returns the number and session.
+            // The change is committed, but its response was lost. Send a `Subscribe` without subscriptions, whose
+            // response also has the terminal number and the session id.
             SessionAnswer::Covered => return self.subscribe(change, Vec::new()),
         };
         self.respond(&change, result);

@@ -164,8 +164,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces a CONNECT under the app of its credential if the cluster has signed that, even if it has expired.
-    /// Otherwise the login steps determine the app or, if there are none, the user name does.
+    /// Traces a CONNECT under the terminal's app. If the CONNECT has a credential with a valid signature, even an
+    /// expired one, that names the app. Otherwise the login steps determine the app or, without steps, the user name.
     fn trace_connect(&mut self, slot: u32, connect: &Connect) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let socket = &connection.socket;

@@ -80,7 +80,7 @@ pub struct Presence {
     last_generation: u64,
     /// The generations whose bindings have ended, each with the number of its entries that are still stored.
     void: BTreeMap<u64, u64>,
-    /// Where the sweep continues.
+    /// The key in `pages` at which the next call of `sweep` starts. `next_name` is the same for `named`.
     next_page: u32,
     next_name: Option<Name>,
 }

@@ -171,7 +171,8 @@ pub(super) struct Deliveries<M> {
     pushes: u16,
     /// The number of queued pushes for shares, bounded by [`SHARED_WINDOW_MAX`].
     shared: u16,
-    /// The number of queued retained messages, bounded by the size of a page.
+    /// The number of queued `Origin::Retained` messages, bounded by the size of a page. Retained messages with another
+    /// origin are not counted.
     retained: u16,
     /// The retained messages and messages without status that follow a push which is yet to be pulled, sorted by that
     /// push.

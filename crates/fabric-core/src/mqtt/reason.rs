@@ -164,7 +164,8 @@ pub enum CloseCause {
     Refused(Reason),
     /// CONNECT was refused, although its credential is genuine.
     Denied(Denial),
-    /// The terminal broke the protocol or a limit.
+    /// The terminal broke the protocol or a limit, failed to re-authenticate, or had a PUBLISH refused under MQTT
+    /// 3.1.1, which has no negative acknowledgement.
     Peer(Reason),
     /// The terminal was silent for one and a half times the Keep Alive ([MQTT-3.1.2-22]).
     KeepAliveTimeout,

@@ -27,7 +27,8 @@ impl<M: MessageHandle> Session<M> {
         let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.extras == Extras::Metadata) else {
             return;
         };
-        // The leader's withdrawal may come later, and a push must not follow its notice.
+        // Withdraw the recalled pushes that are still queued, without waiting for the leader's withdrawal. Otherwise
+        // the terminal could receive a push after the notice of its recall.
         let queued =
             live.deliveries.queue.iter().map(|waiting| (waiting.queued.head.id(), waiting.queued.shared));
         let recalled: Vec<_> =
