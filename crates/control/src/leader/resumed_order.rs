@@ -15,8 +15,8 @@ use tables::OwedRow;
 
 use super::{context::Context, withheld::Withheld};
 
-/// The most pending pushes of one priority that are read. Those to be added were all in the window or the queue of one
-/// connection.
+/// The most pending pushes of each priority that `restore` reads. This is enough, because the pushes that it must add
+/// were all in the window or the queue of one connection.
 const READ_MAX: usize = 4_096;
 
 /// Adds to `outbound` the pending pushes that precede a recorded QoS 2 delivery of the same priority, and sorts the

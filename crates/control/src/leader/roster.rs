@@ -312,7 +312,7 @@ impl Roster {
         self.missed_registrations.next_clients(&self.presence)
     }
 
-    /// Proposes the changes of the connected terminals. Must be called at the end of each turn.
+    /// Proposes additions to and removals from the connected set. Must be called at the end of each turn.
     pub(super) fn record_connected(&mut self, cx: &mut Context) {
         if self.connected.has_unreported() && self.edges.all_told() {
             // No edge has reported these terminals, so their connections have ended, and all that was written to them

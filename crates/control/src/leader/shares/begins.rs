@@ -79,7 +79,8 @@ impl Shares {
                 self.begins.remove(&key);
             }
         }
-        // Apply records no exchange for a connection that has lost its session.
+        // An applied `Begin` records no exchange if its connection had lost the session by then. So check that the
+        // exchanges exist, or their pushes would stay with these members.
         self.check_found_begun(cx, |member| {
             steps.iter().any(|step| step.no == member && share_begun_in(step).is_some())
         });

@@ -21,8 +21,9 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// How long an ended connection keeps its pushes, because its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
-/// The longest wait for a receipt that an edge has reported in its resume, if the member that held the push is unknown.
-/// On a link of level 9, this time starts only when a receipt arrives that does not settle the push.
+/// How long a share's push is kept from all members while an edge may still send a receipt that settles it. Used after
+/// a resume that reports the push without its member, and after the member's connection is closed or superseded. With
+/// `InPlace::ReceiptFrom`, the time starts only when a receipt reports a QoS 2 push as `Unacknowledged`.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// A member whose connection has ended. It keeps its pushes until its last receipts have had time to arrive.
