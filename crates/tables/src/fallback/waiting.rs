@@ -30,7 +30,7 @@ pub struct WaitingItems {
     pub has_more: bool,
 }
 
-/// Why the item of a handed-over terminal is not posted.
+/// Why a handed-over terminal's item in the app's stream has not been posted to the fallback webhook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ItemPlace {
     /// The item waits in the stream.

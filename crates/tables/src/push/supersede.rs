@@ -132,7 +132,8 @@ impl Search {
         Ok(cost)
     }
 
-    /// Returns those of `terminals` to which another push was released after this release, or is still to be.
+    /// Returns those of `terminals` to which `other` has not been released yet, or was released after the release that
+    /// started this search.
     fn released_later(
         &self,
         txn: &Txn<'_>,
