@@ -21,6 +21,7 @@ mod events;
 mod fallbacks;
 mod funnel;
 mod health;
+mod help;
 mod import;
 mod keys;
 mod lists;
@@ -106,7 +107,7 @@ impl Cli {
     /// Parses a command line.
     pub(super) fn read(line: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Self, clap::Error> {
         let line: Vec<OsString> = line.into_iter().map(Into::into).collect();
-        let mut command = Self::command();
+        let mut command = help::grouped(Self::command());
         if tokens::issues(&line) {
             command = command.mut_subcommand("token", |_| ClientArgs::augment_args(tokens::issuing()));
         }
