@@ -38,8 +38,8 @@ impl Columns {
     /// Parses a row. Returns `None` if it is empty or repeats the header, as in concatenated files. Empty cells are
     /// ignored.
     pub(super) fn row(&mut self, line: &str) -> Result<Option<NewTerminal>, String> {
-        let cells =
-            cells(&mut self.reader, line).ok_or("a quote is not closed; a cell cannot span several lines")?;
+        let cells = cells(&mut self.reader, line)
+            .map_err(|why| format!("{why}; a cell cannot span several lines"))?;
         if cells.iter().all(String::is_empty) {
             return Ok(None);
         }
@@ -80,10 +80,10 @@ fn name(cell: &str) -> String {
     [ID, ALIAS].into_iter().find(|name| cell.eq_ignore_ascii_case(name)).unwrap_or(cell).to_owned()
 }
 
-/// Splits a line into trimmed cells. Returns `None` if a quote is not closed.
-pub(super) fn cells(reader: &mut Reader, line: &str) -> Option<Vec<String>> {
+/// Splits a line into trimmed cells. An error names the column whose quote is not closed.
+pub(super) fn cells(reader: &mut Reader, line: &str) -> Result<Vec<String>, String> {
     if line.trim().is_empty() {
-        return Some(Vec::new());
+        return Ok(Vec::new());
     }
     reader.reset();
     let line = format!("{line}\n");
@@ -96,12 +96,12 @@ pub(super) fn cells(reader: &mut Reader, line: &str) -> Option<Vec<String>> {
         let (ReadFieldResult::Field { record_end }, used, len) =
             reader.read_field(rest.as_bytes(), &mut cell)
         else {
-            return None;
+            return Err(format!("a quote is not closed in column {}", cells.len() + 1));
         };
         cells.push(String::from_utf8_lossy(&cell[..len]).trim().to_owned());
         if record_end {
-            return Some(cells);
+            return Ok(cells);
         }
-        rest = rest.get(used..)?;
+        rest = rest.get(used..).unwrap_or_default();
     }
 }

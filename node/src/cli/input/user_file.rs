@@ -105,7 +105,7 @@ fn row(record: Record, format: Option<Format>, header: &mut Option<Header>) -> R
         return Ok(None);
     }
     let pairs: Vec<(String, String)> = match header {
-        Some(Header { reader, names }) => match cells(reader, &line).ok_or("a quote is not closed")? {
+        Some(Header { reader, names }) => match cells(reader, &line)? {
             cells if cells.iter().all(String::is_empty) => return Ok(None),
             cells if cells.len() == names.len() => names.iter().cloned().zip(cells).collect(),
             cells => {
@@ -140,7 +140,7 @@ impl Header {
         let line = (may_be_header(line) && !line.starts_with("# ")).then(|| line.to_lowercase())?;
         b",;\t|".iter().find_map(|separator| {
             let mut reader = ReaderBuilder::new().delimiter(*separator).build();
-            let names = cells(&mut reader, &line)?;
+            let names = cells(&mut reader, &line).ok()?;
             let has_user = names.iter().any(|name| USER_COLUMNS.contains(&name.as_str()));
             let has_password = names.iter().any(|name| name == "password" || name == "password_hash");
             (has_user && has_password).then_some(Self { reader, names })

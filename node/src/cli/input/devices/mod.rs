@@ -219,12 +219,16 @@ fn next_cells(
 ) -> Result<Option<(usize, Vec<String>)>, String> {
     let mut next = || records.next_line().transpose().map_err(|error| error.to_string());
     let Some((line, mut text)) = next()? else { return Ok(None) };
-    for _ in 0..LINES_PER_ROW_MAX {
-        if let Some(cells) = csv::cells(reader, &text) {
-            return Ok(Some((line, cells)));
+    let mut cells = csv::cells(reader, &text);
+    for _ in 1..LINES_PER_ROW_MAX {
+        if cells.is_ok() {
+            break;
         }
         let Some((_, more)) = next()? else { break };
         text.extend(["\n", &more]);
+        cells = csv::cells(reader, &text);
     }
-    Err(format!("line {line}: a quote is not closed, or the file is truncated"))
+    cells
+        .map(|cells| Some((line, cells)))
+        .map_err(|why| format!("line {line}: {why}, or the file is truncated"))
 }

@@ -240,7 +240,7 @@ fn a_file_that_cannot_be_understood_is_refused_and_other_files_are_not_claimed()
     for (text, said) in [
         ("id,user,alias,fcm", "line 1: the columns \"user\" and \"alias\" mean the same"),
         ("id,identifier,device_type", "line 1: the export does not say who has unsubscribed"),
-        ("id,fcm\na,\"b\nc", "line 2: a quote is not closed"),
+        ("id,fcm\na,\"b\nc", "line 2: a quote is not closed in column 2"),
         ("user_id,password,token", "no devices"),
         ("topic read a/#", "no devices"),
         ("# ACL\n# clients: dashboard, webhook, sensors\nuser alice", "no devices"),
