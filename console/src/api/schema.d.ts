@@ -3260,7 +3260,7 @@ export interface components {
         Finding: {
             /** @description What to do, for people. */
             advice?: string;
-            /** @description Identifies the kind of finding. See docs/operate/diagnostics.md. */
+            /** @description Identifies the kind of finding. See docs/operate/troubleshooting.md. */
             code?: string;
             /** @description The affected nodes. Empty if the finding concerns the whole cluster. */
             nodes?: string[];
@@ -3375,7 +3375,7 @@ export interface components {
             advice?: string;
             /** @description The name of the subject's app, if it has one. */
             app?: string;
-            /** @description The kind of subject, and the code of its finding. See docs/operate/diagnostics.md. */
+            /** @description The kind of subject, and the code of its finding. See docs/operate/troubleshooting.md. */
             code?: string;
             /** @description The latest failure, for people. */
             error?: string;
@@ -5660,7 +5660,7 @@ export interface components {
             atUs?: string;
             /** @description For people. */
             detail?: string;
-            /** @description See docs/operate/diagnostics.md. */
+            /** @description See docs/operate/troubleshooting.md. */
             kind?: string;
             /**
              * Format: uint64

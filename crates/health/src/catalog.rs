@@ -1,4 +1,4 @@
-//! Every kind of activity that reports its health. docs/operate/diagnostics.md lists the codes.
+//! Every kind of activity that reports its health. docs/operate/troubleshooting.md lists the codes.
 
 /// A threshold that is never reached.
 const NEVER: u64 = u64::MAX;

@@ -104,10 +104,10 @@ fn apps_with_many_failures_do_not_hide_the_failure_of_another() {
 
 #[test]
 fn every_kind_has_its_own_documented_code() {
-    let manual = include_str!("../../../docs/operate/diagnostics.md");
+    let manual = include_str!("../../../docs/operate/troubleshooting.md");
     let mut codes = BTreeSet::new();
     for code in Kind::ALL.iter().map(|kind| kind.code()) {
         assert!(codes.insert(code), "{code} is used twice");
-        assert!(manual.contains(&format!("`{code}`")), "docs/operate/diagnostics.md lacks {code}");
+        assert!(manual.contains(&format!("`{code}`")), "docs/operate/troubleshooting.md lacks {code}");
     }
 }

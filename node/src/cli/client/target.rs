@@ -1,5 +1,5 @@
 //! Decides which cluster a command calls, and with which credentials, from flags, variables, contexts and a local
-//! `carillon dev`. `docs/operate/contexts.md` states the rules.
+//! `carillon dev`. `docs/operate/configuration.md` states the rules.
 
 use std::{path::PathBuf, time::UNIX_EPOCH};
 
