@@ -3,7 +3,7 @@
 //! - [`ids`]: the identifiers that all other crates use.
 //! - [`time`]: points in time on the leader's clock and on an edge's clock.
 //! - [`limits`]: the general limits that several crates share. Other limits are defined with the code that enforces them.
-//! - [`level`]: the version of formats and rules that a cluster uses.
+//! - [`level`], [`feature`]: the version of formats and rules that a cluster uses, and what each version added.
 //! - [`head`], [`message`]: a push's id, expiry and priority, and the message that it carries.
 //! - [`bundle`], [`encoded`]: small messages that travel together, and stay encoded on the way.
 //! - [`audience`], [`compare`], [`campaign`]: the expressions that select a push's recipients.
@@ -59,6 +59,7 @@ pub mod enough;
 pub mod erasure;
 pub mod event;
 pub mod fallback;
+pub mod feature;
 pub mod head;
 pub mod ids;
 pub mod last_connection;
@@ -92,6 +93,7 @@ pub mod wake;
 
 pub use access::join;
 pub use audience::{Audience, Sample};
+pub use feature::Feature;
 pub use head::PushHead;
 pub use ids::{
     AppId, Assignment, Epoch, Incarnation, NodeId, Partition, PushId, SessionId, TerminalId, TerminalNo,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::Level;
+use crate::{Feature, Level};
 
 /// The maximum length of a terminal id, in bytes.
 pub const TERMINAL_ID_LEN_MAX: usize = 256;
@@ -124,12 +124,12 @@ const _: () = assert!(PROPOSAL_BATCH_LEN_MAX + MQTT_PACKET_LEN_DEFAULT < PROPOSA
 
 /// Returns the size of the largest PUBLISH that a cluster of this level can log and relay.
 pub const fn mqtt_packet_len_max(level: Level) -> usize {
-    if level.number() < Level::V0_4.number() { MQTT_PACKET_LEN_DEFAULT } else { MQTT_PACKET_LEN_MAX }
+    if level.has(Feature::LargeMessages) { MQTT_PACKET_LEN_MAX } else { MQTT_PACKET_LEN_DEFAULT }
 }
 
 /// Returns the maximum number of subscriptions per session that a cluster of this level stores.
 pub const fn subscriptions_per_session_max(level: Level) -> usize {
-    if level.number() < Level::V0_2.number() { 1_000 } else { 100_000 }
+    if level.has(Feature::SubscriptionQuotas) { 100_000 } else { 1_000 }
 }
 
 /// The maximum number of index rows that one comparison reads. A row covers one tag value in one block of 65,536

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppId, Level, TerminalId,
+    AppId, Feature, Level, TerminalId,
     attributes::{Attributes, NewTerminal},
     listener::ListenerKind,
     owner::{IdSharing, Login, Owner, Registration},
@@ -450,7 +450,7 @@ impl LoginAsk {
     #[must_use]
     pub fn at(self, level: Level) -> Self {
         match self {
-            Self::AdmitLogin { login, issued_at } if level < Level::V0_3 => {
+            Self::AdmitLogin { login, issued_at } if !level.has(Feature::Owners) => {
                 let Login { app, terminal, registration, .. } = login;
                 Self::Admit { app, terminal, issued_at, register: registration != Registration::Keep }
             }

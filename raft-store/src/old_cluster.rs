@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::{Level, NodeId, link::NodeAddresses, raft_rpc::RaftCall};
+use cluster_proto::{Feature, NodeId, link::NodeAddresses, raft_rpc::RaftCall};
 use futures_util::future::join_all;
 use tables::Tables;
 use tokio::time::Instant;
@@ -61,7 +61,7 @@ async fn runs(transport: &dyn Transport, node: NodeId, addresses: &NodeAddresses
     match transport.ask_level(node, addresses).await {
         Err(_) => return Some(false),
         // Version 0.1.0 cannot be probed, so assume that the node has data.
-        Ok(Level::V0_1) => return Some(true),
+        Ok(level) if !level.has(Feature::LogTrust) => return Some(true),
         Ok(_) => {}
     }
     match peers::ask::<ProbeResponse>(transport, (node, addresses), RaftCall::Probe, &None::<u64>).await {

@@ -7,7 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use cluster_proto::{
-    Level,
+    Feature, Level,
     codec::{ValueError, append_value, decode_value},
 };
 use postcard::take_from_bytes;
@@ -92,7 +92,7 @@ impl Proposal {
         let mut bytes = Vec::with_capacity(PREFIX_LEN_MAX + capacity);
         let level = all().map(|part| part.since).max().unwrap_or(Level::V0_1);
         bytes.push(batch_byte(level));
-        if level >= Level::V0_3 {
+        if level.has(Feature::CompressedLog) {
             put(&mut bytes, &Header { len: all().map(Encoded::len).sum(), at_ms });
             for part in all() {
                 // Serde would write a slice byte by byte.
@@ -109,7 +109,7 @@ impl Proposal {
 
     pub(crate) fn decode(&self) -> Result<CommandBatch, ProposalError> {
         let (level, body) = self.split()?;
-        if level < Level::V0_3 {
+        if !level.has(Feature::CompressedLog) {
             return Ok(decode_value(body)?);
         }
         let (Header { at_ms, len }, mut parts) = take_from_bytes(body).map_err(ValueError::from)?;
@@ -129,7 +129,7 @@ impl Proposal {
 
     /// Returns about the length without compression, which the limits on memory and on apply's work count.
     pub(crate) fn len(&self) -> usize {
-        let body = self.split().ok().filter(|(level, _)| *level >= Level::V0_3);
+        let body = self.split().ok().filter(|(level, _)| level.has(Feature::CompressedLog));
         let header = body.and_then(|(_, mut body)| take::<Header>(&mut body).ok());
         header.map_or(0, |header| header.len).max(self.stored_len())
     }

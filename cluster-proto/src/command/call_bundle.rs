@@ -1,7 +1,7 @@
 //! Gathers a back-end's pushes, with their options, into the command of a bundle.
 
 use super::{AcceptBundle, AcceptOption, AcceptPush, BundleOptions, BundledPush, CommandBody};
-use crate::{Level, bundle::OpenBundle};
+use crate::{Feature, Level, bundle::OpenBundle};
 
 /// A bundle that still takes the pushes of one sender.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl CallBundle {
             }
             _ => None,
         };
-        level >= Level::V0_3
+        level.has(Feature::Bundles)
             && push.may_bundle()
             && options.iter().all(|option| since(option).is_some_and(|since| level >= since))
     }
@@ -35,7 +35,8 @@ impl CallBundle {
     /// Returns whether a push with these options can join. Below level 9, all pushes have one category.
     pub fn has_room(&self, options: &[AcceptOption]) -> bool {
         !self.is_full()
-            && (self.level >= Level::V0_4 || self.options.lists.iter().all(|list| list == options))
+            && (self.level.has(Feature::BundleOptions)
+                || self.options.lists.iter().all(|list| list == options))
     }
 
     /// Returns whether no further push can join.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CopyPlace, FilterDelta, InboxReply, InboxRequest, Lookup, PageRequest, Unacknowledged};
 use crate::{
-    AppId, Epoch, LeaderMs, Level, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
+    AppId, Epoch, Feature, LeaderMs, Level, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
     limits::{RETAINED_LEFT_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
 };
@@ -146,7 +146,7 @@ impl RetainedLeft {
 
     /// Reduces the entries to what a group at `level` records. Returns how many were cut off at its limit.
     pub fn fit(&mut self, level: Option<Level>) -> usize {
-        if level < Some(Level::V0_4) {
+        if !level.is_some_and(|it| it.has(Feature::RetainedRedelivery)) {
             // Lower levels record only positions.
             self.rest.retain(|rest| rest.as_exceptions().is_none());
             return self.rest.drain(self.rest.len().min(SUBSCRIPTIONS_PER_PART_MAX)..).count();

@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use cluster_proto::{Level, audit::Act};
+use cluster_proto::{Feature, audit::Act};
 use http::{HeaderMap, HeaderValue};
 use raft_store::CommandBody;
 use tables::Tables;
@@ -25,7 +25,7 @@ tokio::task_local! {
 
 /// Returns the value of [`HEADER`] for a read that begins now, if the cluster supports the condition.
 pub(crate) fn current(tables: &Tables) -> Option<HeaderValue> {
-    (tables.level() >= Level::V0_4).then(|| HeaderValue::from(tables.applied().commands))
+    tables.has(Feature::ConfigurationFiles).then(|| HeaderValue::from(tables.applied().commands))
 }
 
 /// Returns the revision in a call's [`CONDITION_HEADER`].

@@ -11,7 +11,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level,
+    Feature, Level,
     monitoring::{MonitoringChange, StoredBackup},
 };
 use health::{Check, Kind};
@@ -59,7 +59,7 @@ pub enum Error {
     Rehearsal,
     /// A restore or recovery has paused outbound traffic.
     Paused,
-    /// The cluster is below [`Level::V0_4`].
+    /// The cluster lacks [`Feature::StoredBackups`].
     UpgradeUnfinished,
     /// This node does not lead, its settings have changed, or it is stopping.
     Interrupted,
@@ -135,7 +135,7 @@ impl Backups {
         let (settings, tables) = (self.settings.get(), self.group.tables());
         match settings.url {
             None => Err(Error::NotSet),
-            Some(_) if tables.level() < Level::V0_4 => Err(Error::UpgradeUnfinished),
+            Some(_) if !tables.has(Feature::StoredBackups) => Err(Error::UpgradeUnfinished),
             Some(_) if tables.is_rehearsal() => Err(Error::Rehearsal),
             Some(_) if tables.is_outbound_paused() => Err(Error::Paused),
             Some(_) => Ok(settings),

@@ -27,7 +27,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     link::{EdgeControl, Hello},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -675,7 +675,7 @@ impl Leading {
             }
             Action::Deliver(link, frame) if let Some((edge, sender)) = self.links.get_mut(link) => {
                 let waves = tracer.delivered(*edge, frame);
-                for wave in waves.into_iter().filter(|_| sender.caller.level >= Level::V0_2) {
+                for wave in waves.into_iter().filter(|_| sender.caller.level.has(Feature::DeliveryTiming)) {
                     // If the queue is full, sending the frame itself fails too, which closes the link.
                     sender.deliver.try_send(wave);
                 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level,
+    Feature,
     link::{Committed, Deliver, LeaderControl, Order, Published, SessionReply, Transient},
 };
 use parking_lot::Mutex;
@@ -41,9 +41,9 @@ pub(crate) struct LinkSender {
 
 impl LinkSender {
     pub(crate) fn outlet(&self) -> Outlet {
-        match self.caller.level < Level::V0_3 {
-            true => Outlet::Stream(self.transient.downgrade()),
-            false => Outlet::Deliveries(Arc::downgrade(&self.deliver.0)),
+        match self.caller.level.has(Feature::MessageOrder) {
+            true => Outlet::Deliveries(Arc::downgrade(&self.deliver.0)),
+            false => Outlet::Stream(self.transient.downgrade()),
         }
     }
 }
@@ -147,7 +147,7 @@ pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::{AppId, Message, PushId, PushKind, Qos, link::OwedMany};
+    use cluster_proto::{AppId, Level, Message, PushId, PushKind, Qos, link::OwedMany};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     link::{EdgeControl, Lane},
 };
 use raft_store::Command;
@@ -32,7 +32,7 @@ impl ReceiptWaits {
         match event {
             Event::Opened(link, caller, hello) => {
                 self.edges.remove(&hello.edge);
-                if caller.level >= Level::V0_4 {
+                if caller.level.has(Feature::ReceiptWaits) {
                     self.links.insert(*link, hello.edge);
                     self.edges.insert(hello.edge, Batches::default());
                 }
@@ -75,7 +75,7 @@ impl ReceiptWaits {
 #[cfg(test)]
 mod tests {
     use cluster_proto::{
-        Incarnation, Outcome, PushId, TerminalNo, TerminalSet,
+        Incarnation, Level, Outcome, PushId, TerminalNo, TerminalSet,
         link::{Hello, NodeAddresses, Origin, Receipt, Receipts},
     };
     use raft_store::CommandBody;

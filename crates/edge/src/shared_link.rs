@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use cluster_proto::{
-    AppId, EdgeMs, Level, Message,
+    AppId, EdgeMs, Feature, Level, Message,
     event::Choices,
     limits::{mqtt_packet_len_max, subscriptions_per_session_max},
 };
@@ -21,8 +21,8 @@ use fabric_core::subscriptions::filter;
 pub(crate) struct SharedLink {
     lease_until_ms: AtomicU64,
     forwards_transient: AtomicBool,
-    has_level_8: AtomicBool,
-    has_level_9: AtomicBool,
+    /// The number of the cluster's level.
+    level: AtomicU32,
     /// The largest packet that the level allows.
     packet_len_max: AtomicU32,
     /// The maximum number of subscriptions per session that the level allows.
@@ -42,8 +42,7 @@ impl Default for SharedLink {
         Self {
             lease_until_ms: AtomicU64::new(0),
             forwards_transient: AtomicBool::new(false),
-            has_level_8: AtomicBool::new(false),
-            has_level_9: AtomicBool::new(false),
+            level: AtomicU32::new(Level::V0_1.number()),
             packet_len_max: AtomicU32::new(mqtt_packet_len_max(Level::V0_1) as u32),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::V0_1)),
             subscription_quotas: ArcSwap::default(),
@@ -72,14 +71,10 @@ impl SharedLink {
         self.forwards_transient.store(forward, Ordering::Relaxed);
     }
 
-    /// Whether the cluster's level lets bundles and QoS 0 messages go through the log.
-    pub(crate) fn has_level_8(&self) -> bool {
-        self.has_level_8.load(Ordering::Relaxed)
-    }
-
-    /// Returns whether the cluster is known to be at level 9.
-    pub(crate) fn has_level_9(&self) -> bool {
-        self.has_level_9.load(Ordering::Relaxed)
+    /// Returns whether the cluster is known to have this feature.
+    #[inline]
+    pub(crate) fn cluster_has(&self, feature: Feature) -> bool {
+        self.level.load(Ordering::Relaxed) >= feature.level().number()
     }
 
     /// Returns the largest packet that the cluster's level allows.
@@ -89,8 +84,7 @@ impl SharedLink {
     }
 
     pub(crate) fn set_level(&self, level: Level) {
-        self.has_level_8.store(level >= Level::V0_3, Ordering::Relaxed);
-        self.has_level_9.store(level >= Level::V0_4, Ordering::Relaxed);
+        self.level.store(level.number(), Ordering::Relaxed);
         self.packet_len_max.store(mqtt_packet_len_max(level) as u32, Ordering::Relaxed);
         self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
     }

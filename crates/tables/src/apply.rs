@@ -6,7 +6,7 @@
 //! recorded as refused, because the response may be lost and the edge may send the command again.
 
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     audit::Act,
     command::{
         AudienceChange, BridgeChange, BundlePart, Command, CommandBatch, CommandBody, EventChange,
@@ -48,7 +48,7 @@ pub(super) fn entry(
     debug_assert!(position.index > txn.head.index, "entries are applied in order, once");
     let limit = RowLimit::new(txn, batch.as_ref());
     txn.budget =
-        if txn.level() >= Level::V0_4 { Budget::of(txn.agreed.step_rows) } else { Budget::UNLIMITED };
+        if txn.has(Feature::DeferredWork) { Budget::of(txn.agreed.step_rows) } else { Budget::UNLIMITED };
     lost_entries::begin_entry(txn, position)?;
     let mut results = Vec::new();
     if let Some(batch) = batch {
@@ -84,7 +84,7 @@ impl RowLimit {
     const STEP_ROWS_MIN: u32 = 256;
 
     fn new(txn: &Txn<'_>, batch: Option<&CommandBatch>) -> Self {
-        Self((cfg!(debug_assertions) && txn.level() >= Level::V0_4).then(|| {
+        Self((cfg!(debug_assertions) && txn.has(Feature::DeferredWork)).then(|| {
             let commands = batch.iter().flat_map(|batch| &batch.commands);
             let weights: u64 = commands.map(|command| weight(&command.body)).sum();
             let budget = u64::from(txn.agreed.step_rows.max(Self::STEP_ROWS_MIN));

@@ -23,7 +23,7 @@ mod unknown_tags;
 use std::{slice, sync::Arc};
 
 use cluster_proto::{
-    AppId, Audience, Level, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet, bundle::Bundle,
+    AppId, Audience, Feature, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet, bundle::Bundle,
     command::BundledPush, limits::SMALL_AUDIENCE_MAX,
 };
 use roaring::MultiOps as _;
@@ -117,7 +117,7 @@ impl Source for Txn<'_> {
     }
 
     fn marks_subscribers(&self) -> bool {
-        self.level() >= Level::V0_3
+        self.has(Feature::SubscriberMarks)
     }
 }
 

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use cluster_proto::{
-    Level, TerminalNo,
+    Feature, TerminalNo,
     rows::{CutOffCount, DeferredRow, QueueId, QueueRow, Work, WorkRow},
 };
 
@@ -79,7 +79,7 @@ pub(crate) fn any_queue(tables: &impl Read, is_meant: impl Fn(QueueId) -> bool) 
 
 /// Queues work that the current command defers.
 pub(crate) fn append(txn: &mut Txn<'_>, id: QueueId, work: Work) -> Result<(), StoreError> {
-    debug_assert!(txn.level() >= Level::V0_4, "nothing is deferred below level 9");
+    debug_assert!(txn.has(Feature::DeferredWork));
     let empty = QueueRow { id, first: 0, end: 0, begun: 0, cursor: Vec::new() };
     let queue = txn.read(&keys::work_queue(id))?.unwrap_or(empty);
     txn.put(keys::work(id, queue.end), &WorkRow { command: txn.head.commands, work });

@@ -4,7 +4,7 @@
 //! own.
 
 use cluster_proto::{
-    AppId, Level, TerminalId,
+    AppId, Feature, TerminalId,
     command::Quotas,
     login::{
         LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, OptionsByStep, STEPS_MAX,
@@ -314,7 +314,7 @@ fn set_step_with(
 ) -> Result<Applied, StoreError> {
     let name = step.name.clone();
     let applied = edit(txn, |logins, id| set_step(&mut logins.steps, LoginStep { id, ..step }, before))?;
-    if applied == Applied::Done && txn.level() >= Level::V0_3 {
+    if applied == Applied::Done && txn.has(Feature::LoginOptions) {
         let steps = txn.read::<Logins>(&keys::logins())?.unwrap_or_default().steps;
         let old = txn.read::<OptionsByStep>(&keys::step_options())?.unwrap_or_default();
         let of = |step: &LoginStep| if step.name == name { Some(&options) } else { old.of(step.id) };

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Level, PushId, TerminalNo,
+    AppId, Feature, PushId, TerminalNo,
     rows::{QueueId, Work},
 };
 
@@ -254,12 +254,12 @@ pub(crate) fn owner(tables: &impl Read, queue: Queue, key: &[u8]) -> Result<Opti
 }
 
 fn is_indexed(view: &View) -> Result<bool, StoreError> {
-    Ok(view.agreed.level >= Level::V0_4
+    Ok(view.agreed.level.has(Feature::IndexByApp)
         && (view.agreed.deferred.items == 0 || deferred::ordinals(view, QueueId::Timers)?.is_empty()))
 }
 
 fn indexed_app(txn: &Txn<'_>, no: TerminalNo) -> Result<Option<AppId>, StoreError> {
-    if txn.level() >= Level::V0_4 { app_of_terminal(txn, no) } else { Ok(None) }
+    if txn.has(Feature::IndexByApp) { app_of_terminal(txn, no) } else { Ok(None) }
 }
 
 fn app_of_terminal(tables: &impl Read, no: TerminalNo) -> Result<Option<AppId>, StoreError> {

@@ -1,7 +1,7 @@
 //! Handles the cluster settings that also have a key in each node's configuration. The first leader's values initialise
 //! the cluster's. After that the keys have no effect, and a node warns if they differ.
 
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use raft_store::{ClusterSettings, ControlGroup, Positions};
 
 use super::millis;
@@ -29,7 +29,7 @@ pub(super) async fn warn_of_ignored(group: ControlGroup, config: Config) {
     if leadership.wait_for(|now| now.leader.is_some()).await.is_err() {
         return;
     }
-    let is_level = |at: &Positions| at.applied >= at.committed && tables.level() >= Level::V0_2;
+    let is_level = |at: &Positions| at.applied >= at.committed && tables.has(Feature::ClusterSettings);
     if positions.wait_for(is_level).await.is_err() {
         return;
     }

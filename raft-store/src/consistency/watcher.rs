@@ -11,7 +11,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     raft_rpc::{RaftCall, Report, ReportRequest},
 };
 use futures_util::future::join_all;
@@ -194,7 +194,7 @@ impl Watcher {
         let last_ms = tables.applied().at_ms;
         let logged = Logged { ahead_ms: time.ahead_ms, last_ms };
         let ahead_ms = self.clock.compare(keeper, samples, &judges(own, members), others_ms, logged);
-        if tables.level() < Level::V0_2 || (ahead_ms.is_none() && time.next.is_none()) {
+        if !tables.has(Feature::LogTime) || (ahead_ms.is_none() && time.next.is_none()) {
             return;
         }
         let ahead_ms = ahead_ms.unwrap_or(time.ahead_ms);
@@ -218,7 +218,7 @@ impl Watcher {
         question: &ReportRequest,
     ) -> Result<Option<(ClockSample, Report)>, String> {
         let level = member.level.ok_or_else(|| format!("no connection to {}", member.addresses.link))?;
-        if level < Level::V0_2 {
+        if !level.has(Feature::MemberReports) {
             return Ok(None);
         }
         let transport = &*self.repairer.transport;
@@ -275,7 +275,8 @@ impl Watcher {
 /// majority of newer voters only the leader's clock counts, as in that version.
 fn judges(own: NodeId, members: &[Member]) -> BTreeSet<NodeId> {
     let voters = members.iter().filter(|member| member.voter);
-    let (silent, voters): (Vec<_>, Vec<_>) = voters.partition(|member| member.level == Some(Level::V0_1));
+    let (silent, voters): (Vec<_>, Vec<_>) =
+        voters.partition(|member| member.level.is_some_and(|it| !it.has(Feature::MemberReports)));
     let all = silent.len() + voters.len();
     if 2 * voters.len() > all {
         voters.into_iter().chain(silent).map(|member| member.id).collect()

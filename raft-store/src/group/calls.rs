@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     raft_rpc::{LogTrust, LogTrustRequest, RaftCall, ReportRequest},
 };
 use openraft::{
@@ -71,7 +71,7 @@ impl ControlGroup {
         body: &Bytes,
     ) -> Result<Bytes, String> {
         self.inner.leader_contact.record_call();
-        self.participates(level < Level::V0_2 && leads_or_bootstraps(call, body)).await?;
+        self.participates(!level.has(Feature::LogTrust) && leads_or_bootstraps(call, body)).await?;
         let raft = &self.inner.raft;
         match call {
             RaftCall::AppendEntries => self.append(from, peers::request(body)?).await,

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use cluster_proto::{Level, NodeId, raft_rpc::DiskSpace};
+use cluster_proto::{Feature, NodeId, raft_rpc::DiskSpace};
 use tokio::time::{Instant, sleep};
 
 use super::{ControlGroup, poll::TablesPoll};
@@ -129,7 +129,7 @@ impl ControlGroup {
         let (mut drained, successors): (BTreeSet<_>, BTreeSet<_>) =
             able.partition(|id| drains.contains_key(id));
         // Version 0.2.0 ignores disk space, so a drained member of that version would hand leadership back.
-        drained.retain(|id| self.inner.transport.level(*id) >= Some(Level::V0_3));
+        drained.retain(|id| self.inner.transport.level(*id).is_some_and(|it| it.has(Feature::DiskReports)));
         // A drained leader still accepts pushes, so it is better than a leader with a full disk.
         let mut best = if successors.is_empty() && is_full { drained } else { successors };
         // A voter that has not reported its keys counts as no better and no worse than this node.

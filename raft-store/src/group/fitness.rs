@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     raft_rpc::{DiskSpace, Fitness, RaftCall},
 };
 use futures_util::future::join_all;
@@ -113,10 +113,10 @@ impl ControlGroup {
         let (transport, target) = (&*self.inner.transport, (voter.id, &voter.addresses));
         let with_disk = |disk| Fitness { disk, unreadable_keys: Some(0) };
         let fitness = match voter.level? {
-            level if level >= Level::V0_4 => {
+            level if level.has(Feature::Fitness) => {
                 peers::ask(transport, target, RaftCall::Fitness, &()).await.ok()?
             }
-            level if level >= Level::V0_3 => {
+            level if level.has(Feature::DiskReports) => {
                 with_disk(peers::ask(transport, target, RaftCall::Disk, &()).await.ok()?)
             }
             _ => with_disk(DiskSpace::Enough),

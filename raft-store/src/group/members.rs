@@ -6,7 +6,7 @@
 use std::{future::Future, time::Duration};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     link::NodeAddresses,
     raft_rpc::{LogTrust, LogTrustRequest},
 };
@@ -65,7 +65,7 @@ impl ControlGroup {
         }
         let level = self.check_level(id, &addresses).await?;
         let known = self.members().into_iter().find(|member| member.id == id);
-        if level >= Level::V0_2 {
+        if level.has(Feature::LogTrust) {
             let checked = self.check_newcomer(id, &addresses, known.as_ref()).await;
             checked.map_err(declined(id))?;
         }
@@ -162,7 +162,7 @@ impl ControlGroup {
         let helps = |voter: Member| async move {
             let probe_response = log_trust::probe(&*self.inner.transport, (voter.id, &voter.addresses), None);
             voter.id == self.own().0
-                || voter.level == Some(Level::V0_1)
+                || voter.level.is_some_and(|it| !it.has(Feature::LogTrust))
                 || probe_response.await.is_ok_and(|log| log.trust.counts())
         };
         let others = join_all(others.map(helps)).await;

@@ -1,7 +1,7 @@
 //! The client side of the two log trust RPCs: probing a node's log, and changing its log trust.
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     link::NodeAddresses,
     raft_rpc::{LogTrust, LogTrustRequest, RaftCall},
 };
@@ -19,7 +19,7 @@ pub(crate) async fn probe(
     high_water_mark: Option<u64>,
 ) -> Result<ProbeResponse, TrustError> {
     let level = transport.ask_level(node, addresses).await.map_err(CallError::from)?;
-    if level < Level::V0_2 {
+    if !level.has(Feature::LogTrust) {
         return Err(TrustError::CannotBeProbed { node, level });
     }
     peers::ask(transport, (node, addresses), RaftCall::Probe, &high_water_mark)
@@ -35,7 +35,7 @@ pub(crate) async fn send_request(
     level: Level,
     request: LogTrustRequest,
 ) -> Result<Option<LogTrust>, TrustError> {
-    if level < Level::V0_2 {
+    if !level.has(Feature::LogTrust) {
         return Ok(None);
     }
     peers::ask(transport, (node, addresses), RaftCall::LogTrust, &request)

@@ -23,7 +23,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level, NodeId, PushId,
+    Feature, Level, NodeId, PushId,
     codec::decode_value,
     link::NodeAddresses,
     raft_rpc::ClusterId,
@@ -143,7 +143,11 @@ pub fn back_up(
             last_push: PushId::new(partition, export.head.last_push),
             terminals: export.terminals,
             voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
-            authorities: if export.level >= Level::V0_3.number() { authorities } else { Vec::new() },
+            authorities: if export.level >= Feature::Restoration.level().number() {
+                authorities
+            } else {
+                Vec::new()
+            },
         };
         let mut writer = Writer::new(out, &summary, known_level)?;
         let mut pace = Pace::new(export.head.index, Instant::now());

@@ -1,7 +1,7 @@
 //! Finds the members of the old cluster that still run. A restore or recovery would lose whatever they have accepted.
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     link::NodeAddresses,
     raft_rpc::{ClusterId, Lineage, RaftCall},
 };
@@ -51,7 +51,7 @@ async fn ask(
     addresses: &NodeAddresses,
 ) -> Result<Option<(NodeId, EntryPosition)>, RecoveryError> {
     match transport.ask_level(node, addresses).await {
-        Ok(level) if level >= Level::V0_2 => {}
+        Ok(level) if level.has(Feature::LogTrust) => {}
         // Version 0.1.0 cannot report its log, so assume that the node has data.
         Ok(_) => return Ok(Some((node, EntryPosition::default()))),
         Err(_) => return Ok(None),

@@ -17,7 +17,7 @@ mod survivor;
 use std::{collections::BTreeMap, error::Error, fs, path::PathBuf};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     audit::{Act, Actor, Shelf},
     raft_rpc::{ClusterId, LogTrust},
     restoration::{HELD_LISTED_MAX, OldCluster, Restoration},
@@ -178,7 +178,7 @@ fn create_successor(
     let Databases { log, machine, tables, .. } = databases;
     let was_rehearsal = tables.is_rehearsal();
     // Read first, because holding fallbacks may raise the level.
-    let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
+    let settings = tables.has(Feature::SharedSettings).then(|| tables.shared_settings().values());
     let mut known = machine.applied_position();
     known.term = known.term.max(log.load().map_err(storage)?.vote.map_or(0, |vote| vote.leader_id.term));
     let lost =

@@ -8,7 +8,7 @@ use std::{convert::Infallible, future::ready};
 
 use bytes::{BufMut as _, Bytes};
 use cluster_grpc::admin::{PushBatchResponse, PushResponse};
-use cluster_proto::{Level, trace::TRACEPARENT};
+use cluster_proto::{Feature, trace::TRACEPARENT};
 use http::{
     HeaderMap, HeaderValue, Request, Response, Version,
     header::{AUTHORIZATION, CONTENT_TYPE, TE},
@@ -121,7 +121,7 @@ impl Forward {
             && call.cost <= COST_MAX
             && is_immediate_to_one_name(&call.bytes)
             // Older leaders gain nothing from a batch, and 0.1.0 gives no reasons in its results.
-            && self.version_guard.level().is_some_and(|level| level >= Level::V0_3);
+            && self.version_guard.level().is_some_and(|level| level.has(Feature::Bundles));
         headers.get(AUTHORIZATION).filter(|_| may_merge)
     }
 

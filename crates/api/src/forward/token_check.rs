@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use cluster_grpc::admin::{CheckTokenRequest, CheckTokenResponse, access_client::AccessClient};
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use parking_lot::{Mutex, MutexGuard};
@@ -162,7 +162,8 @@ impl TokenCheck {
     /// The app is either deleted or not replayed yet. Only a node that is up to date may call it deleted.
     async fn confirm_unknown_app(&self, headers: &HeaderMap) -> Result<(), Status> {
         // A member of 0.1.0 cannot say whether it is ahead.
-        let can_tell = self.group().is_some_and(|group| leads(group) || group.tables().level() > Level::V0_1);
+        let can_tell =
+            self.group().is_some_and(|group| leads(group) || group.tables().has(Feature::LogTrust));
         match self.ask(headers).await {
             Outcome::UpToDate if can_tell => Ok(()),
             Outcome::Verdict(Err(refused)) => Err(refused),

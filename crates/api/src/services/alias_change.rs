@@ -1,20 +1,19 @@
 //! Reads, sets and describes the app setting `alias_change`.
 
 use cluster_grpc::admin::AliasChange;
-use cluster_proto::{AppId, Level, command::TerminalChange, sign_in::SignInChange};
+use cluster_proto::{AppId, Feature, command::TerminalChange, sign_in::SignInChange};
 use raft_store::CommandBody;
 use tonic::Status;
 
 use super::{Services, validate::invalid};
-use crate::{auth::Caller, reason::Reason, status};
+use crate::{auth::Caller, reason::Reason};
 
 impl Services {
     /// Returns whether a change of alias is to log out, or `None` to keep the setting.
     pub(super) fn read_alias_change(&self, number: i32) -> Result<Option<bool>, Status> {
         match AliasChange::try_from(number) {
             Ok(AliasChange::Unspecified) => Ok(None),
-            Ok(_) if self.tables.level() < Level::V0_3 => Err(status::upgrade_unfinished(Level::V0_3, "")),
-            Ok(setting) => Ok(Some(setting == AliasChange::Logout)),
+            Ok(setting) => self.require(Feature::SignIns).map(|()| Some(setting == AliasChange::Logout)),
             Err(_) => {
                 let why = format!("alias_change is {number}: it must be 1 (KEEP) or 2 (LOGOUT)");
                 Err(invalid(Reason::FieldInvalid, "alias_change", why))

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{self, apps_server::Apps};
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature, Level,
     audit::{APP_CREATE, APP_DELETE},
     command::{QuotaChange, Quotas},
     credential::{AUDIENCE_API, ApiClaims, Scope},
@@ -256,8 +256,9 @@ impl Services {
     pub(super) fn read_denied_publish(&self, number: i32) -> Result<Option<bool>, Status> {
         match admin::DeniedPublish::try_from(number) {
             Ok(admin::DeniedPublish::Unspecified) => Ok(None),
-            Ok(_) if self.tables.level() < Level::V0_3 => Err(status::upgrade_unfinished(Level::V0_3, "")),
-            Ok(setting) => Ok(Some(setting == admin::DeniedPublish::Drop)),
+            Ok(setting) => {
+                self.require(Feature::DeniedPublish).map(|()| Some(setting == admin::DeniedPublish::Drop))
+            }
             Err(_) => {
                 let why = format!("denied_publish is {number}: it must be 1 (DISCONNECT) or 2 (DROP)");
                 Err(invalid(Reason::FieldInvalid, "denied_publish", why))

@@ -6,12 +6,12 @@
 //! self.record(act).await?;                                      // for an action without a command
 //! self.recorded(act, work).await?;                              // the same, before work that may fail
 //! ```
-//! A cluster keeps records from [`Level::V0_2`] on. At the earlier level, a change is made without a record.
+//! A cluster keeps records from [`Feature::AccessRecords`] on. Before that, a change is made without a record.
 
 use std::fmt::{self, Display, Write as _};
 
 use cluster_proto::{
-    Level,
+    Feature,
     audit::{Act, Shelf},
 };
 use raft_store::CommandBody;
@@ -82,7 +82,7 @@ impl Services {
     pub(super) fn kept(&self, act: Act) -> Option<Act> {
         let level = self.tables.level();
         let shelf = if level >= act.shelf.since() { act.shelf } else { Shelf::Administration };
-        (level >= Level::V0_2).then_some(Act { shelf, ..act })
+        level.has(Feature::AccessRecords).then_some(Act { shelf, ..act })
     }
 }
 

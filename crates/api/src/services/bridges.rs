@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{self, bridges_server::Bridges};
 use cluster_proto::{
-    AppId, Level, TerminalId,
+    AppId, Feature, TerminalId,
     bridge::{
         Bridge, BridgeRecord, BridgeState, FILTERS_MAX, Loss, Lost, Protocol, Remote, RemoteTls,
         TERMINAL_PREFIX,
@@ -36,8 +36,8 @@ impl Bridges for Services {
         let asked = request.into_inner();
         let (app, app_name) = self.app_for(&caller, &asked.app).await?;
         let (mut bridge, protocol) = read(&asked, app)?;
-        if protocol != Protocol::V5 && self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        if protocol != Protocol::V5 {
+            self.require(Feature::BridgeRecords)?;
         }
         let others = self.tables.bridges().unwrap_or_default();
         if let Some(other) = others.into_iter().find(|other| other.app == app) {
@@ -60,9 +60,7 @@ impl Bridges for Services {
         request: Request<admin::UpdateBridgeRequest>,
     ) -> Result<Response<admin::BridgesResponse>, Status> {
         let caller = self.allow_upgraded(&request).await?;
-        if self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
-        }
+        self.require(Feature::BridgeRecords)?;
         let name = request.get_ref().name.clone();
         validate::name("name", "the name of a bridge", &name)?;
         let old = self.tables.bridges().unwrap_or_default().into_iter().find(|bridge| bridge.name == name);
@@ -120,7 +118,7 @@ impl Services {
         let places = self.control.bridges().await;
         let place = places.iter().find(|place| place.terminal == *bridge).map(|place| place.edge);
         let edges = self.control.edge_infos().await;
-        match edges.iter().find(|edge| Some(edge.node) == place && edge.linked && edge.level < Level::V0_3) {
+        match edges.iter().find(|edge| Some(edge.node) == place && edge.linked && !edge.level.has(Feature::BridgeRecords)) {
             Some(edge) => Err(Reason::UpgradeUnfinished.status(format!(
                 "the bridge runs on node {}, whose release cannot change a bridge: upgrade or drain that node first",
                 edge.node.0

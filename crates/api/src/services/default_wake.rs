@@ -1,20 +1,19 @@
 //! Reads, sets and describes the app setting `default_wake`.
 
 use cluster_grpc::admin::DefaultWake;
-use cluster_proto::{AppId, Level, wake::WakeChange};
+use cluster_proto::{AppId, Feature, wake::WakeChange};
 use raft_store::CommandBody;
 use tonic::Status;
 
 use super::{Services, validate::wrong};
-use crate::{auth::Caller, reason::Reason, status};
+use crate::{auth::Caller, reason::Reason};
 
 impl Services {
     /// Returns whether notifications are to wake by default, or `None` to keep the setting.
     pub(super) fn read_default_wake(&self, number: i32) -> Result<Option<bool>, Status> {
         match DefaultWake::try_from(number) {
             Ok(DefaultWake::Unspecified) => Ok(None),
-            Ok(_) if self.tables.level() < Level::V0_4 => Err(status::upgrade_unfinished(Level::V0_4, "")),
-            Ok(setting) => Ok(Some(setting == DefaultWake::On)),
+            Ok(setting) => self.require(Feature::WakeOptions).map(|()| Some(setting == DefaultWake::On)),
             Err(_) => Err(wrong(
                 Reason::FieldInvalid,
                 "default_wake",

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use cluster_grpc::admin::{self, fallbacks_server::Fallbacks};
 use cluster_proto::{
-    AppId, Level, PushId,
+    AppId, Feature, PushId,
     fallback::{FallbackBudget, FallbackChange, OUTAGE_WAIT_MAX_MS},
 };
 use raft_store::CommandBody;
@@ -63,7 +63,7 @@ impl Fallbacks for Services {
     ) -> Result<Response<admin::FallbackState>, Status> {
         let caller = self.authorizer.allow(&request)?;
         let request = request.into_inner();
-        let (app, name) = self.app_at_level_9(&caller, &request.app).await?;
+        let (app, name) = self.controlled_app(&caller, &request.app).await?;
         if let Some((change, what)) = read_update(app, &request)? {
             self.commit_as(caller.act("fallback.set", name, what), CommandBody::Fallback(change)).await?;
         }
@@ -89,7 +89,7 @@ impl Fallbacks for Services {
         request: Request<admin::FallbackRequest>,
     ) -> Result<Response<admin::DiscardFallbackResponse>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        let (app, name) = self.app_at_level_9(&caller, &request.get_ref().app).await?;
+        let (app, name) = self.controlled_app(&caller, &request.get_ref().app).await?;
         // Items that are handed over during the call stay.
         let (end, mut discarded) = (self.tables.hand_overs_end(app), 0);
         while let Some(from) = self.fallback_place(app).filter(|place| place.index() < end) {
@@ -138,14 +138,11 @@ impl Services {
         self.fallback_place(app).map(|place| self.tables.waiting_hand_overs(place, batches_max))
     }
 
-    async fn app_at_level_9<'a>(&self, caller: &Caller, asked: &'a str) -> Result<(AppId, &'a str), Status> {
+    async fn controlled_app<'a>(&self, caller: &Caller, asked: &'a str) -> Result<(AppId, &'a str), Status> {
         let app = self.app_for(caller, asked).await?;
         self.linearize().await?;
-        if self.tables.level() < Level::V0_4 {
-            Err(status::upgrade_unfinished(Level::V0_4, ""))
-        } else {
-            Ok(app)
-        }
+        self.require(Feature::FallbackControl)?;
+        Ok(app)
     }
 
     async fn fallback_state(&self, app: AppId, name: &str) -> Result<Response<admin::FallbackState>, Status> {
@@ -180,7 +177,7 @@ impl Services {
         is_paused: bool,
     ) -> Result<Response<admin::FallbackState>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        let (app, name) = self.app_at_level_9(&caller, &request.get_ref().app).await?;
+        let (app, name) = self.controlled_app(&caller, &request.get_ref().app).await?;
         let act = caller.act(if is_paused { "fallback.pause" } else { "fallback.resume" }, name, "");
         self.commit_as(act, CommandBody::Fallback(FallbackChange::SetPaused(app, is_paused))).await?;
         self.fallback_state(app, name).await
@@ -193,7 +190,7 @@ impl Services {
     ) -> Result<Response<admin::HeldFallbacksResponse>, Status> {
         let caller = self.authorizer.allow(&request)?;
         let request = request.into_inner();
-        let (app, name) = self.app_at_level_9(&caller, &request.app).await?;
+        let (app, name) = self.controlled_app(&caller, &request.app).await?;
         let mut named = self.named_pushes(app, &request)?;
         let mut decided = 0;
         loop {

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level, Message, PushKind, TerminalId,
+    AppId, Feature, Message, PushKind, TerminalId,
     command::{ImportChange, ImportedSession},
     limits::{MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, subscriptions_per_session_max},
     link::{Subscription, SubscriptionOptions},
@@ -39,8 +39,8 @@ impl Services {
         self.upgraded().await?;
         let mut answer = admin::ImportResponse::default();
         let mut retained = Vec::new();
-        if (asked.resubscribe || asked.drop_denied_publishes) && self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        if asked.resubscribe || asked.drop_denied_publishes {
+            self.require(Feature::ImportOptions)?;
         }
         for (at, asked) in asked.retained.into_iter().enumerate() {
             let (message, ttl_ms) = message(&format!("retained[{at}]"), app, asked)?;

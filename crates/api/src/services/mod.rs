@@ -41,7 +41,7 @@ mod when_full;
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{AppId, Audience, TerminalSet, audit::Act};
+use cluster_proto::{AppId, Audience, Feature, TerminalSet, audit::Act};
 use control::{ControlHandle, EdgeInfo};
 use net::Live;
 use outbound::{wakes::Wakes, webhook::Webhooks};
@@ -145,6 +145,11 @@ impl Services {
             Err(_) if token_check::leads(self.group()) => Err(status::slow_read()),
             Err(_) => Err(status::unavailable("there is no leader now")),
         }
+    }
+
+    /// Fails unless the cluster's level has this feature.
+    fn require(&self, feature: Feature) -> Result<(), Status> {
+        if self.tables.has(feature) { Ok(()) } else { Err(status::upgrade_unfinished(feature.level(), "")) }
     }
 
     /// Before signing without a log write: a leader that was replaced has missed revocations.

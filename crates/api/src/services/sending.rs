@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_grpc::admin::{self, FallbackPer};
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     limits::CATEGORIES_MAX,
     sending::{Cap, PERIOD_UNITS, RulesChange, SendingRules},
     user::UserChange,
@@ -16,7 +16,7 @@ use super::{
     Services, category,
     validate::{too_much, wrong},
 };
-use crate::{auth::Caller, reason::Reason, status};
+use crate::{auth::Caller, reason::Reason};
 
 const CAPS_MAX: usize = 64;
 const CAPS_PER_CATEGORY_MAX: usize = 4;
@@ -28,8 +28,8 @@ const QUOTED_LEN_MAX: usize = 80;
 impl Services {
     pub(super) fn read_sending(&self, asked: Option<&admin::SendingRules>) -> Result<RulesChange, Status> {
         let change = asked.map(read).transpose()?.unwrap_or_default();
-        if change != RulesChange::default() && self.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
+        if change != RulesChange::default() {
+            self.require(Feature::SendingRules)?;
         }
         Ok(change)
     }

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, DropReason, Level, State,
+    AppId, DropReason, Feature, State,
     command::{EventChange, Webhook},
     fallback::FallbackChange,
 };
@@ -17,7 +17,6 @@ use tonic::{Request, Status};
 use crate::{
     reason::Reason,
     services::{Services, validate::wrong},
-    status,
 };
 
 const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened, clicked, woken, unwakeable, handed-over";
@@ -38,11 +37,11 @@ impl Services {
         let is_mark = |code: &u8| {
             matches!(ReceiptKind::from_code(*code), ReceiptKind::Marked(_) | ReceiptKind::HandedOver)
         };
-        if self.tables.level() < Level::V0_3 && kinds.iter().any(is_mark) {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        if kinds.iter().any(is_mark) {
+            self.require(Feature::Wakes)?;
         }
-        if self.tables.level() < Level::V0_4 && request.states.iter().any(|state| state == "clicked") {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
+        if request.states.iter().any(|state| state == "clicked") {
+            self.require(Feature::Clicks)?;
         }
         let from = match request.cursor.as_str() {
             "" => None,

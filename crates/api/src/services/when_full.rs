@@ -1,20 +1,19 @@
 //! Reads, sets and describes the app setting `when_full`.
 
 use cluster_grpc::admin::WhenFull;
-use cluster_proto::{AppId, Level};
+use cluster_proto::{AppId, Feature};
 use raft_store::CommandBody;
 use tonic::Status;
 
 use super::{Services, validate::invalid};
-use crate::{auth::Caller, reason::Reason, status};
+use crate::{auth::Caller, reason::Reason};
 
 impl Services {
     /// Returns whether publishers are to wait, or `None` to keep the setting.
     pub(super) fn read_when_full(&self, number: i32) -> Result<Option<bool>, Status> {
         match WhenFull::try_from(number) {
             Ok(WhenFull::Unspecified) => Ok(None),
-            Ok(_) if self.tables.level() < Level::V0_4 => Err(status::upgrade_unfinished(Level::V0_4, "")),
-            Ok(setting) => Ok(Some(setting == WhenFull::Wait)),
+            Ok(setting) => self.require(Feature::WhenFull).map(|()| Some(setting == WhenFull::Wait)),
             Err(_) => {
                 let why =
                     format!("when_full is {number}: it must be 1 (WHEN_FULL_DROP) or 2 (WHEN_FULL_WAIT)");

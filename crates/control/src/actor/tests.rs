@@ -4,7 +4,7 @@ use std::{future::pending, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Incarnation, TerminalId,
+    AppId, Incarnation, Level, TerminalId,
     command::Quotas,
     link::{Bind, LeaderControl, NodeAddresses, SessionReplyBody, SessionRequest, SessionRequestBody},
     raft_rpc::{Lineage, RaftCall},

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use cluster_proto::{
-    AppId, Level, PushId, State, TerminalNo,
+    AppId, Feature, PushId, State, TerminalNo,
     limits::OWED_PER_PULL_MAX,
     link::{After, InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
     wake::{InboxReport, Registrant, Service, WakeChange},
@@ -128,7 +128,7 @@ fn try_plan(
     request: InboxRequest,
 ) -> Result<InboxPlan, InboxRefusal> {
     let InboxRequest { caller, origin, mut call } = request;
-    if tables.level() < Level::V0_3 {
+    if !tables.has(Feature::Inbox) {
         return Err(InboxRefusal::Level);
     }
     let (app, no, by) = authenticate(tables, &caller).ok_or(InboxRefusal::Unauthorized)?;

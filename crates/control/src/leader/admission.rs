@@ -2,7 +2,7 @@
 //! terminal's owner, and returns the terminal's attributes (tags and alias).
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, TerminalSet,
+    AppId, Feature, TerminalId, TerminalNo, TerminalSet,
     command::TerminalChange,
     link::{RefuseReason, SessionReplyBody, UnbindReason},
     login::{LoginAnswer, LoginAsk, LoginChange},
@@ -168,9 +168,9 @@ fn reply(cx: &mut Context, link: LinkId, request: u64, answer: LoginAnswer) {
     cx.out.reply(link, request, SessionReplyBody::Login(Box::new(answer)));
 }
 
-/// Returns the temporary number of the session that registering this client would end, from level 9 on.
+/// Returns the temporary number of the session that registering this client would end.
 fn ended_by_registration(tables: &Tables, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
-    tables.terminal_no(app, id).filter(|no| !no.is_registered() && tables.level() >= Level::V0_4)
+    tables.terminal_no(app, id).filter(|no| !no.is_registered() && tables.has(Feature::LiveRegistration))
 }
 
 /// Returns a terminal's tags and alias, or `None` if it is not registered.

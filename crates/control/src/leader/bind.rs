@@ -13,7 +13,7 @@
 //! As in a takeover, a Bind also waits for the edge of a connection whose disconnect event is not committed yet.
 
 use cluster_proto::{
-    AppId, Incarnation, Level, NodeId, SessionId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, Feature, Incarnation, NodeId, SessionId, State, TerminalId, TerminalNo, TerminalSet,
     command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PAGE, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
@@ -186,7 +186,7 @@ impl Binder<'_> {
     /// requests must precede `Resumed`: apply ignores a QoS 2 `Begin` from a replaced connection, but the edge would
     /// still write the push when it receives `Committed`.
     pub(super) fn close_replaced(&mut self, edge: NodeId) {
-        if self.cx.tables.level() < Level::V0_4 {
+        if !self.cx.tables.has(Feature::OrderedSessionEnd) {
             return;
         }
         for ((app, terminal), job) in self.queue.all_opening() {
@@ -284,7 +284,7 @@ impl Binder<'_> {
                 ..
             }) => {
                 if let Some((no, session)) = no.zip(session).filter(|_| {
-                    subscriptions.len() == SUBSCRIPTIONS_PER_PAGE && self.cx.tables.level() >= Level::V0_4
+                    subscriptions.len() == SUBSCRIPTIONS_PER_PAGE && self.cx.tables.has(Feature::DeferredWork)
                 }) {
                     let listed =
                         self.queue.take_listing(key, true).and_then(|it| it.into_subscriptions(session));
@@ -370,14 +370,14 @@ impl Binder<'_> {
         let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
             return self.readmit(key, job.next);
         };
-        let in_parts = edge.speaks(Level::V0_2);
+        let in_parts = edge.supports(Feature::SubscriptionQuotas);
         let old = self.bound_while_opening(&job).or_else(|| self.roster.binding_of(key.0, &key.1, numbered));
         let follows = old.is_some()
             || job.taken_over.is_some()
             || matches!(job.stage, Stage::Opening(_))
             || self.dispatch.precedence.has_message_of(Slot::of_publisher(key.0, &key.1));
         let resumed = numbered.filter(|_| opened.present);
-        let leftovers = (follows && edge.speaks(Level::V0_3))
+        let leftovers = (follows && edge.supports(Feature::MessageOrder))
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
         let shut_out = match job.stage {
             Stage::Admitted => None,
@@ -389,7 +389,7 @@ impl Binder<'_> {
         match shut_out.or(too_long) {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
             None => {
-                let knows_copies = edge.speaks(Level::V0_4);
+                let knows_copies = edge.supports(Feature::CopyPerSubscription);
                 let mut bound = self.replace_binding(&job, old, numbered, opened);
                 for delivery in bound.outbound.iter_mut().filter(|it| !knows_copies && it.stage.is_begun()) {
                     delivery.stage = OutboundStage::Begun;
@@ -520,7 +520,7 @@ fn session_change(
     let unacknowledged = job.unacknowledged.clone();
     let open = OpenSession { holder: holder(&job.asked, life), clean_start, expiry_s, will, unacknowledged };
     Some(match job.asked.own_rules.clone() {
-        Some(own_rules) if tables.level() >= Level::V0_3 => {
+        Some(own_rules) if tables.has(Feature::WillRules) => {
             CommandBody::OpenSessionWithRules(open, own_rules)
         }
         _ => CommandBody::OpenSession(open),

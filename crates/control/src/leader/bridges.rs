@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Level, NodeId, TerminalId,
+    Feature, NodeId, TerminalId,
     bridge::{Bridge, BridgeReport, BridgeSetup, BridgeState, Loss, Lost, Placed, Protocol},
     command::BridgeChange,
     link::LeaderControl,
@@ -59,7 +59,7 @@ impl Bridges {
         for report in
             reports.into_iter().filter(|it| bridges.iter().any(|bridge| bridge.terminal == it.terminal))
         {
-            if cx.tables.level() >= Level::V0_3
+            if cx.tables.has(Feature::BridgeRecords)
                 && cx.tables.bridge_record(&report.terminal).update(&report, 0)
             {
                 let body = CommandBody::Bridge(BridgeChange::Record(report.clone()));
@@ -115,8 +115,8 @@ impl Bridges {
         }
         let can = |node: NodeId, terminal: &TerminalId| {
             let is_v5 = cx.tables.bridge_record(terminal).setup.protocol == Protocol::V5;
-            let level = if is_v5 { Level::V0_2 } else { Level::V0_3 };
-            !is_paused && edges.get(node).is_some_and(|it| it.is_in_service() && it.speaks(level))
+            let feature = if is_v5 { Feature::Bridges } else { Feature::BridgeRecords };
+            !is_paused && edges.get(node).is_some_and(|it| it.is_in_service() && it.supports(feature))
         };
         self.places.retain(|terminal, (edge, _)| {
             can(*edge, terminal) && bridges.iter().any(|it| it.terminal == *terminal)
@@ -133,13 +133,13 @@ impl Bridges {
             let setup = cx.tables.bridge_record(&bridge.terminal).setup;
             placed.push(((bridge, edge), setup));
         }
-        let links: Vec<_> = edges.welcome_links().filter(|(_, level)| *level >= Level::V0_2).collect();
+        let links: Vec<_> = edges.welcome_links().filter(|(_, level)| level.has(Feature::Bridges)).collect();
         let (before, known) =
             std::mem::replace(&mut self.told, (placed, links.iter().map(|(link, _)| *link).collect()));
         let placed = &self.told.0;
         for (link, level) in links.into_iter().filter(|(link, _)| *placed != before || !known.contains(link))
         {
-            let frame = match level >= Level::V0_3 {
+            let frame = match level.has(Feature::BridgeRecords) {
                 true => LeaderControl::BridgesWithSetup(placed.clone()),
                 false => LeaderControl::Bridges(placed.iter().map(|(placed, _)| placed.clone()).collect()),
             };

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    LeaderMs, Level, NodeId,
+    Feature, LeaderMs, Level, NodeId,
     acme::PublicTls,
     link::{LeaderControl, ListenerKind, Stats},
     settings::{SharedSettings, publish_lifetime_ms},
@@ -87,7 +87,7 @@ impl Cluster {
         // settings.
         let before = std::mem::replace(&mut self.settings, cx.tables.shared_settings());
         if !Arc::ptr_eq(&before, &self.settings) {
-            for (link, _) in edges.welcome_links().filter(|(_, level)| *level >= Level::V0_4) {
+            for (link, _) in edges.welcome_links().filter(|(_, level)| level.has(Feature::SharedSettings)) {
                 cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&self.settings)));
             }
         }
@@ -103,18 +103,21 @@ impl Cluster {
 
     fn send_public_tls<'a>(&self, out: &mut Output, edges: impl IntoIterator<Item = &'a Edge>) {
         let Some(public_tls) = &self.public_tls else { return };
-        for link in edges.into_iter().filter(|edge| edge.speaks(Level::V0_4)).filter_map(|edge| edge.link) {
+        for link in edges.into_iter().filter(|edge| edge.supports(Feature::Acme)).filter_map(|edge| edge.link)
+        {
             out.control(link, LeaderControl::PublicTls(Box::new(public_tls.clone())));
         }
     }
 
     fn tell_level(&self, cx: &mut Context, edges: &Edges, quotas: &mut AppQuotas, node: NodeId) {
-        let edge = edges.get(node).filter(|edge| edge.speaks(Level::V0_2));
+        let edge = edges.get(node).filter(|edge| edge.supports(Feature::AnnouncedLevel));
         let Some(link) = edge.and_then(|edge| edge.link) else { return };
         cx.out.control(link, LeaderControl::Level(self.agreed.0));
         let frame = quotas.follow_subscriptions(cx, edges);
         cx.out.control(link, frame);
-        if self.agreed.0 >= Level::V0_3 && edge.is_some_and(|edge| edge.speaks(Level::V0_3)) {
+        if self.agreed.0.has(Feature::DeniedPublish)
+            && edge.is_some_and(|edge| edge.supports(Feature::DeniedPublish))
+        {
             let frame = quotas.follow_dropping(cx, edges);
             cx.out.control(link, frame);
         }
@@ -134,7 +137,7 @@ impl Cluster {
         for (node, edge) in edges.iter() {
             let Some(link) = edge.live_link() else { continue };
             let others = all.iter().filter(|(other, ..)| *other != node);
-            let knows_kinds = edge.speaks(Level::V0_2);
+            let knows_kinds = edge.supports(Feature::Drains);
             let peers: Vec<_> = match knows_kinds {
                 true => others.flat_map(|(.., listeners)| listeners.iter().cloned()).collect(),
                 false => others.map(|(_, first, _)| first.clone()).collect(),

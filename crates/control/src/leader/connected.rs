@@ -3,7 +3,7 @@
 //! A terminal gets its first page of pending pushes, and so its first push, only once it is in that set. One command is
 //! under way at a time, and contains the changes since the previous one, so a storm of connects costs few log entries.
 
-use cluster_proto::{Level, TerminalNo, TerminalSet, rows::ConnectedRow};
+use cluster_proto::{Feature, TerminalNo, TerminalSet, rows::ConnectedRow};
 use raft_store::{Command, CommandBody};
 use tables::Tables;
 
@@ -48,7 +48,7 @@ impl Connected {
             recorded,
             to_add: TerminalSet::new(),
             to_remove: TerminalSet::new(),
-            served_early: (tables.level() >= Level::V0_4).then(TerminalSet::new),
+            served_early: tables.has(Feature::ExactOutcomes).then(TerminalSet::new),
             may_have_moved,
             may_be_replaced: Some(may_have_moved),
             waits: false,
@@ -58,14 +58,14 @@ impl Connected {
 
     /// Returns whether a terminal may be handed pushes.
     pub(super) fn admits(&self, tables: &Tables, no: TerminalNo) -> bool {
-        (self.recorded.contains(no) && !self.to_add.contains(no)) || tables.level() < Level::V0_4
+        (self.recorded.contains(no) && !self.to_add.contains(no)) || !tables.has(Feature::ExactOutcomes)
     }
 
     /// Returns whether a push to these terminals must wait, because one of them may be live but is not in the tables'
     /// set yet.
     pub(super) fn holds_back(&self, tables: &Tables, terminals: &TerminalSet) -> bool {
         let early = self.served_early.as_ref().unwrap_or(&self.to_add);
-        !early.is_empty() && tables.level() >= Level::V0_4 && early.intersection_len(terminals) > 0
+        !early.is_empty() && tables.has(Feature::ExactOutcomes) && early.intersection_len(terminals) > 0
     }
 
     pub(super) fn add(&mut self, no: TerminalNo) {
@@ -124,7 +124,9 @@ impl Connected {
     /// Returns whether [`Self::propose`] may have anything to do.
     pub(super) fn is_due(&self, tables: &Tables) -> bool {
         let has_changes = !self.to_add.is_empty() || !self.to_remove.is_empty();
-        (has_changes || self.may_be_replaced != Some(false)) && !self.waits && tables.level() >= Level::V0_4
+        (has_changes || self.may_be_replaced != Some(false))
+            && !self.waits
+            && tables.has(Feature::ExactOutcomes)
     }
 
     /// Proposes the next batch of changes to the tables' set, if there are any. Terminals are removed only if

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    AppId, DropReason, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    AppId, DropReason, Feature, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{After, Deliver, Outbound, OutboundStage, Receipt},
 };
@@ -84,7 +84,7 @@ impl Search {
 /// Removes the pushes that a terminal has opted out of from the deliveries that its resumed session resends, so that
 /// its first pull settles them. A begun QoS 2 exchange is kept, because the terminal may hold its packet id.
 pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
-    if outbound.is_empty() || tables.level() < Level::V0_4 || !tables.may_decline(app, no) {
+    if outbound.is_empty() || !tables.has(Feature::PromptOptOuts) || !tables.may_decline(app, no) {
         return;
     }
     let exchanges: BTreeSet<PushId> =
@@ -203,7 +203,7 @@ impl Declined {
         push: PushId,
         reported: &TerminalSet,
     ) -> Option<TerminalSet> {
-        if tables.level() < Level::V0_4 {
+        if !tables.has(Feature::PromptOptOuts) {
             return None;
         }
         let (app, whole) = tables.whole_push(push)?;

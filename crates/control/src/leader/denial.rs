@@ -1,7 +1,7 @@
 //! Chooses the reason for refusing a credential that has become invalid: it was revoked, or its terminal or app was
 //! deleted.
 
-use cluster_proto::{AppId, Level, TerminalId, TerminalNo, link::RefuseReason};
+use cluster_proto::{AppId, Feature, TerminalId, TerminalNo, link::RefuseReason};
 use tables::{Standing, Tables};
 
 use super::{edges::Edges, event::LinkId};
@@ -24,7 +24,7 @@ pub(super) fn reason(
     shown: &ProvenCredential<'_>,
 ) -> RefuseReason {
     let ProvenCredential { app, terminal, no, issued_at } = *shown;
-    if issued_at == 0 || !edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_3)) {
+    if issued_at == 0 || !edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::LastConnections)) {
         return RefuseReason::NotAuthorized;
     }
     match tables.standing(app, terminal, issued_at) {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, DropReason, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, PushKind, Qos,
+    AppId, DropReason, Feature, LeaderMs, Message, NodeId, Outcome, PushHead, PushId, PushKind, Qos,
     TerminalNo, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, Published, PushDelivery, Receipt, SessionReply, Timing},
@@ -161,7 +161,7 @@ impl Dispatch {
         link: LinkId,
         reply: SessionReply,
     ) {
-        match edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_3)) {
+        match edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::MessageOrder)) {
             true => self.send_after(push, link, Deliver::Reply(push, reply)),
             false => cx.out.reply(link, reply.request, reply.body),
         }
@@ -482,7 +482,9 @@ fn send_other_audience(
     audience: &TerminalSet,
     targets: &TerminalSet,
 ) {
-    let Some(edge) = roster.edges.get(node).filter(|edge| edge.speaks(Level::V0_4)) else { return };
+    let Some(edge) = roster.edges.get(node).filter(|edge| edge.supports(Feature::ExactOutcomes)) else {
+        return;
+    };
     let (Some(link), Some(at_edge)) = (edge.live_link(), roster.by_edge().get(&node)) else { return };
     let others = (audience & &at_edge.bound) - targets;
     if !others.is_empty() {
@@ -512,7 +514,7 @@ fn send(
         message: message.cloned(),
         ..PushDelivery::new(push.head, targets)
     };
-    let frame = match timing.filter(|_| edge.speaks(Level::V0_2)) {
+    let frame = match timing.filter(|_| edge.supports(Feature::DeliveryTiming)) {
         Some(timing) => Deliver::Timed(delivery, timing),
         None => Deliver::Push(delivery),
     };

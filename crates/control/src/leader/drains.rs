@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     drain::{Destination, Order, Orders, SendAway},
     link::LeaderControl,
 };
@@ -123,7 +123,7 @@ impl Drains {
     ) -> DrainState {
         let Some(edge) = edges.get(node) else { return DrainState::Drained };
         match edges.iter().find(|(_, edge)| !edge.is_live()) {
-            _ if edge.is_live() && !edge.speaks(Level::V0_2) => DrainState::TooOld,
+            _ if edge.is_live() && !edge.supports(Feature::Drains) => DrainState::TooOld,
             _ if self.is_suspended(edges) && !edge.intake.stops => DrainState::Suspended,
             _ if !edge.is_live() => DrainState::Unlinked(node),
             _ if !edge.intake.refuses => DrainState::Notice,
@@ -239,7 +239,7 @@ fn room(takers: &BTreeMap<NodeId, Load>) -> u64 {
 /// Returns the excess of each edge whose level supports `SendAway`.
 fn excess(edges: &Edges, takers: &BTreeMap<NodeId, Load>) -> BTreeMap<NodeId, u64> {
     let loads: Vec<_> = takers.values().copied().collect();
-    let can_be_asked = |node| edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_2));
+    let can_be_asked = |node| edges.get(node).is_some_and(|edge| edge.supports(Feature::Drains));
     takers.keys().copied().zip(pace::excess(&loads)).filter(|(node, _)| can_be_asked(*node)).collect()
 }
 

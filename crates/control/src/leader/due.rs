@@ -2,7 +2,7 @@
 //! the command of one task, if anything is due.
 
 use cluster_proto::{
-    Level, PushId,
+    Feature, PushId,
     command::{AudienceChange, EventChange},
     fallback::FallbackChange,
     rows::Sender,
@@ -153,7 +153,7 @@ pub(super) fn remove_app(
 pub(super) fn purge_pushes(cx: &Context, limit: u32) -> Option<CommandBody> {
     let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.retention_ms);
     cx.tables.earliest(Queue::Settled(Sender::BackEnd), settled_before_ms)?;
-    let limit = if cx.tables.level() < Level::V0_3 { limit.min(PURGED_PER_STEP_MAX) } else { limit };
+    let limit = if cx.tables.has(Feature::BoundedPurge) { limit } else { limit.min(PURGED_PER_STEP_MAX) };
     Some(CommandBody::PurgePushes { settled_before_ms, limit })
 }
 

@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalNo, TerminalSet,
+    Feature, Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalNo, TerminalSet,
     acme::PublicTlsReport,
     drain::Intake,
     link::{
@@ -179,7 +179,7 @@ impl Edge {
     /// Returns whether the edge will report the end of each connection that holds a session, unless it is declared
     /// dead. An edge below level 9 may have omitted that report for a refused CONNECT.
     pub(super) fn will_report_ends(&self, now: Now) -> bool {
-        self.speaks(Level::V0_4) || !self.is_live() || self.has_just_resumed(now)
+        self.supports(Feature::OrderedSessionEnd) || !self.is_live() || self.has_just_resumed(now)
     }
 
     /// Returns whether the edge is not shutting down.
@@ -231,18 +231,18 @@ impl Edge {
 
     /// Returns the edge's link if the edge is live and wants the pushes' metadata sent with its deliveries.
     pub(super) fn link_with_metadata(&self) -> Option<LinkId> {
-        self.watching.filter(|link| self.live_link() == Some(*link) && self.speaks(Level::V0_4))
+        self.watching.filter(|link| self.live_link() == Some(*link) && self.supports(Feature::InlineMetadata))
     }
 
-    /// Returns whether the link has at least this level. The sender must check this before it uses a newer frame.
-    pub(super) fn speaks(&self, level: Level) -> bool {
-        self.caller.level >= level
+    /// Returns whether the link has this feature. The sender must check this before it uses a newer frame.
+    pub(super) fn supports(&self, feature: Feature) -> bool {
+        self.caller.level.has(feature)
     }
 
     /// Returns whether the edge understands the marked targets (`targets_marked`) of a push of this kind. An edge below
     /// level 8 takes every mark to mean QoS 0, which is right only for topic pushes.
     pub(super) fn knows_marks(&self, kind: impl FnOnce() -> Option<PushKind>) -> bool {
-        self.speaks(Level::V0_3) || kind() == Some(PushKind::Topic)
+        self.supports(Feature::SubscriberMarks) || kind() == Some(PushKind::Topic)
     }
 
     /// Returns whether the linked process may still be running beside `other`. Two processes cannot share an address.
@@ -412,7 +412,7 @@ impl Edges {
         let (node, edge) = self.on(link)?;
         match result {
             Ok(Applied::IncarnationOver) => {
-                let last = cx.tables.last_life(node).filter(|_| edge.speaks(Level::V0_2));
+                let last = cx.tables.last_life(node).filter(|_| edge.supports(Feature::AnnouncedLevel));
                 let reason = format!("this incarnation of edge {node} was declared dead");
                 let refused = LeaderControl::Refused { reason, incarnation_over: true };
                 cx.out.control(link, last.map_or(refused, LeaderControl::LifeOver));
@@ -432,7 +432,7 @@ impl Edges {
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
         edge.heard_ms = cx.now.mono_ms;
-        let is_back = !edge.is_starting() && edge.speaks(Level::V0_4);
+        let is_back = !edge.is_starting() && edge.supports(Feature::WelcomeBack);
         edge.phase = Phase::Resuming(Resume::default());
         edge.last_publish = None;
         let welcome = Welcome {
@@ -445,7 +445,7 @@ impl Edges {
             now_ms: LeaderMs(cx.now.wall_ms),
         };
         let settings = cx.tables.shared_settings();
-        if edge.speaks(Level::V0_4) && *settings != SharedSettings::default() {
+        if edge.supports(Feature::SharedSettings) && *settings != SharedSettings::default() {
             cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&settings)));
         }
         let frame =
@@ -547,7 +547,7 @@ impl Edges {
     pub(super) fn set_drained(&mut self, out: &mut Output, is_drained: impl Fn(NodeId) -> bool) {
         for (node, edge) in &mut self.edges {
             let is_drained = is_drained(*node);
-            let hears = edge.speaks(Level::V0_2) && !edge.is_starting();
+            let hears = edge.supports(Feature::Drains) && !edge.is_starting();
             if let Some(link) = edge.link.filter(|_| hears && edge.intake.is_drained != is_drained) {
                 edge.intake.is_drained = is_drained;
                 edge.intake.refuses &= edge.intake.stops;
@@ -644,7 +644,7 @@ impl Edges {
 /// Proposes a record of an edge's unexpected end, for the health checks. This must precede `EdgeEnded`, because no
 /// later leader would propose it once that is applied.
 fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
-    if edge.stays() && !edge.intake.is_drained && cx.tables.level() >= Level::V0_3 {
+    if edge.stays() && !edge.intake.is_drained && cx.tables.has(Feature::HealthRecords) {
         let address = edge.addresses.api.chars().take(ADDRESS_CHARS_MAX).collect();
         let change = MonitoringChange::EdgeLost { edge: node, incarnation: edge.incarnation, address };
         cx.out.propose(Command::own(CommandBody::Monitoring(change)), Waiting::Nothing);
@@ -654,7 +654,7 @@ fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
 /// Sends the revocations and then the keys. An edge without keys accepts no token, so no revoked token gets in.
 fn tell_keys(cx: &mut Context, edge: &Edge, link: LinkId) {
     let revocations = cx.tables.revocations();
-    if !revocations.is_empty() && edge.speaks(Level::V0_2) {
+    if !revocations.is_empty() && edge.supports(Feature::AccessRecords) {
         cx.out.control(link, LeaderControl::RevokedTokens(revocations));
     }
     cx.out.control(link, LeaderControl::Keys(cx.tables.public_keys()));

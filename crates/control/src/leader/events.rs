@@ -1,7 +1,7 @@
 //! Sends edges each app's choice of which terminal events to record. Edges select the matching events themselves,
 //! except among the PUBLISH packets that reach the leader anyway.
 
-use cluster_proto::{AppId, Level, event::Choices, link::LeaderControl};
+use cluster_proto::{AppId, Feature, Level, event::Choices, link::LeaderControl};
 use fabric_core::subscriptions::filter;
 
 use super::{context::Context, event::LinkId};
@@ -33,7 +33,7 @@ pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
 }
 
 fn tell(cx: &mut Context, link: LinkId, level: Level, choices: &Choices) {
-    if level >= Level::V0_2 {
+    if level.has(Feature::Events) {
         cx.out.control(link, LeaderControl::Events(choices.clone()));
     }
 }

@@ -8,7 +8,7 @@ mod parts;
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo,
+    AppId, Audience, Epoch, Feature, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo,
     TerminalSet,
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
@@ -105,7 +105,7 @@ impl Lanes {
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
         let holder = holder(&origin, app, &terminal, bind_no);
         let leaves_share =
-            cx.tables.level() >= Level::V0_4 && filters.iter().any(|it| it.starts_with("$share/"));
+            cx.tables.has(Feature::ShareExchanges) && filters.iter().any(|it| it.starts_with("$share/"));
         let paused = leaves_share.then(|| cx.tables.terminal_no(app, &terminal)).flatten();
         let mut body = CommandBody::Unsubscribe { holder, filters };
         if let Some(member) = paused {
@@ -363,8 +363,8 @@ fn may_be_superseded(cx: &Context, roster: &Roster, origin: &Origin) -> bool {
     let from = origin.edge;
     // An older edge does not wait for the messages of a connection before it reports the end.
     let has_any = |edge: &Edge| edge.is_publish_backlog(cx.now, origin.seq) || roster.has_replaced(from);
-    roster.edges.get(from).is_some_and(|edge| has_any(edge) && edge.speaks(Level::V0_3))
-        && cx.tables.level() >= Level::V0_3
+    roster.edges.get(from).is_some_and(|edge| has_any(edge) && edge.supports(Feature::MessageOrder))
+        && cx.tables.has(Feature::MessageOrder)
 }
 
 fn is_replaced(cx: &Context, roster: &Roster, from: NodeId, app: AppId, terminal: &TerminalId) -> bool {
@@ -395,7 +395,7 @@ pub(super) fn published(
             dispatch.precedence.answered(publisher, push);
             // Once this is answered, the edge may remove a best-effort subscription of the publisher without asking.
             // So the answer must follow the delivery.
-            let own = edges.on(link).filter(|(_, edge)| edge.speaks(Level::V0_3));
+            let own = edges.on(link).filter(|(_, edge)| edge.supports(Feature::MessageOrder));
             if own.is_some_and(|(own, _)| showing().any(|node| node == own)) {
                 let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
                 return dispatch.answer_after(push, link, publisher, answer);
@@ -408,8 +408,8 @@ pub(super) fn published(
         // follow the deliveries of the earlier messages.
         (Some(publisher), &Ok(Applied::Done))
             if refused == Some(RefuseReason::Quota)
-                && cx.tables.level() >= Level::V0_4
-                && edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_4)) =>
+                && cx.tables.has(Feature::LoggedRefusals)
+                && edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::LoggedRefusals)) =>
         {
             let last_push = cx.tables.applied().last_push;
             dispatch.precedence.raise(publisher, last_push);
@@ -478,7 +478,7 @@ pub(super) fn receipts(
     // Do not act on `Unacknowledged` at the commit: the push stays pending, and may be handed to the terminal's next
     // connection before then.
     receipts.items.retain(|item| item.outcome != Outcome::Unacknowledged);
-    if cx.tables.level() < Level::V0_4 {
+    if !cx.tables.has(Feature::ExactOutcomes) {
         items.retain(|item| item.outcome != Outcome::Unacknowledged);
     }
     shares.screen(&mut items);
@@ -547,7 +547,7 @@ fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<
 /// Returns the command to propose in place of a refused one. It consumes the sequence number, so that the lane has no
 /// gap.
 fn refusal(cx: &Context, reason: RefuseReason) -> CommandBody {
-    if cx.tables.level() >= Level::V0_4 { CommandBody::Refuse(reason) } else { CommandBody::Nothing }
+    if cx.tables.has(Feature::LoggedRefusals) { CommandBody::Refuse(reason) } else { CommandBody::Nothing }
 }
 
 /// Returns why an earlier proposal of a command was refused, if it was.

@@ -2,7 +2,7 @@
 //! time.
 
 use cluster_proto::{
-    Level, TerminalNo,
+    Feature, TerminalNo,
     command::TerminalChange,
     last_connection::{Connection, ConnectionReport, LastConnection, Refusal},
 };
@@ -45,7 +45,7 @@ impl Default for Unrecorded {
 
 impl Unrecorded {
     pub(super) fn reported(&mut self, cx: &Context, report: ConnectionReport) {
-        if cx.tables.level() < Level::V0_3 {
+        if !cx.tables.has(Feature::LastConnections) {
             return;
         }
         let now_ms = cx.tables.true_ms(cx.now.wall_ms);

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Level, TerminalNo,
+    AppId, Feature, Level, TerminalNo,
     link::{Deliver, LeaderControl},
     login::LoginCounts,
     rows::Attributes,
@@ -61,14 +61,14 @@ impl SentToEdges {
             || (before.counts.changes, &before.apps, before.is_paused)
                 != (self.counts.changes, &self.apps, self.is_paused);
         let serials = voided_since(&cx.tables, before.counts.voided, self.counts.voided);
-        for (link, level) in links.filter(|(_, level)| *level >= Level::V0_2) {
-            if has_changed && level >= Level::V0_3 {
+        for (link, level) in links.filter(|(_, level)| level.has(Feature::Logins)) {
+            if has_changed && level.has(Feature::OrderedRevocations) {
                 let logins = Box::new(cx.tables.logins_in_force());
                 cx.out.deliver(link, Deliver::Logins(logins, cx.tables.apps()));
             } else if has_changed {
                 tell_logins(cx, link, level);
             }
-            if self.has_sign_outs && !before.has_sign_outs && level >= Level::V0_3 {
+            if self.has_sign_outs && !before.has_sign_outs && level.has(Feature::SignIns) {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
             // An edge assumes that no user was voided only if its keys arrive before any login configuration. The two
@@ -77,7 +77,7 @@ impl SentToEdges {
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
             }
-            if level >= Level::V0_3 && !serials.is_empty() {
+            if level.has(Feature::OrderedRevocations) && !serials.is_empty() {
                 cx.out.deliver(link, Deliver::UsersVoided(serials.clone()));
             }
         }
@@ -112,23 +112,23 @@ impl SentToEdges {
 
 /// Sends the login state on a new link. This must precede the keys, without which an edge admits no terminal.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
-    if level >= Level::V0_3 && cx.tables.has_sign_outs(AppId::DEFAULT) {
+    if level.has(Feature::SignIns) && cx.tables.has_sign_outs(AppId::DEFAULT) {
         cx.out.control(link, LeaderControl::HasSignOuts);
     }
     let counts = cx.tables.login_counts();
-    if counts == LoginCounts::default() || level < Level::V0_2 {
+    if counts == LoginCounts::default() || !level.has(Feature::Logins) {
         return;
     }
     tell_logins(cx, link, level);
     cx.out.control(link, LeaderControl::UsersVoided(counts.voided));
-    if level >= Level::V0_3 && counts.voided > 0 {
+    if level.has(Feature::OrderedRevocations) && counts.voided > 0 {
         cx.out.control(link, LeaderControl::RecentlyVoided(voided_since(&cx.tables, 0, counts.voided)));
     }
 }
 
 fn tell_logins(cx: &mut Context, link: LinkId, level: Level) {
     let (mut logins, options) = cx.tables.logins_in_force();
-    if level < Level::V0_3 {
+    if !level.has(Feature::LoginOptions) {
         logins = logins.without_options(&options);
     } else if !options.0.is_empty() {
         cx.out.control(link, LeaderControl::StepOptions(options));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, NodeId, PushId, State, TerminalNo, TerminalSet,
+    Feature, NodeId, PushId, State, TerminalNo, TerminalSet,
     link::{Deliver, LeaderControl},
 };
 use fabric_core::link::chunks_of_sets;
@@ -67,7 +67,7 @@ impl MissedLogouts {
     }
 
     pub(super) fn withdraw(self, out: &mut Output, edges: &Edges, link: LinkId) {
-        if edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_3)) {
+        if edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::OrderedRevocations)) {
             for part in chunks_of_sets(self.found) {
                 out.control(link, LeaderControl::Withdrawn(part));
             }

@@ -93,7 +93,7 @@ mod withheld;
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, NodeId, PushId,
+    Feature, NodeId, PushId,
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
@@ -247,7 +247,9 @@ impl Leader {
             }
             Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
             Event::AttributesChanged(nos) => {
-                self.logins.attributes_changed(cx, nos, |no| self.roster.link_speaking(no, Level::V0_3));
+                self.logins.attributes_changed(cx, nos, |no| {
+                    self.roster.link_supporting(no, Feature::OrderedRevocations)
+                });
             }
             Event::AgreementChanged => {
                 cx.read_settings();

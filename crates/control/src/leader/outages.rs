@@ -4,7 +4,7 @@
 //! The actor reports the times without a leader or a quorum. This module adds those without any edge, and the terminals
 //! whose edge was lost, stopped or drained.
 
-use cluster_proto::{Level, TerminalSet, fallback::FallbackChange};
+use cluster_proto::{Feature, TerminalSet, fallback::FallbackChange};
 use raft_store::CommandBody;
 use tables::Queue;
 
@@ -61,7 +61,7 @@ impl Outages {
 
 /// Returns whether outages are logged. They concern only fallbacks.
 pub(super) fn are_recorded(cx: &Context) -> bool {
-    cx.tables.level() >= Level::V0_4 && cx.tables.has_fallbacks()
+    cx.tables.has(Feature::FallbackControl) && cx.tables.has_fallbacks()
 }
 
 /// Logs that an outage has lasted until now. No fallback deadline is processed until this record is applied.

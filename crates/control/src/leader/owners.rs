@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Level, TerminalId,
+    AppId, Feature, TerminalId,
     link::Bind,
     login::LoginChange,
     owner::{OWNERS_PER_CHANGE_MAX, Owner},
@@ -22,7 +22,7 @@ impl Proven {
     /// Queues a connecting terminal to be recorded as owning its id, if needed. Issuing the credential normally records
     /// that, unless it was issued before level 8 or a user owned the terminal.
     pub(super) fn note(&mut self, cx: &mut Context, bind: &Bind) {
-        if bind.no.is_none() || cx.tables.level() < Level::V0_3 {
+        if bind.no.is_none() || !cx.tables.has(Feature::Owners) {
             return;
         }
         if cx.tables.owner(bind.app, &bind.terminal).is_none_or(|row| matches!(row.owner, Owner::User { .. }))

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    AppId, Level, NodeId, PushId, TerminalNo, TerminalSet,
+    AppId, Feature, NodeId, PushId, TerminalNo, TerminalSet,
     link::{After, Deliver, Outbound, OutboundStage, UnbindReason},
 };
 use roaring::RoaringBitmap;
@@ -156,7 +156,7 @@ impl QuietGate {
             let Some(edge) = roster.edges.get(binding.edge) else { continue };
             // An edge that is being restored reads the frame when it is live.
             let Some(link) = edge.link.filter(|_| edge.is_live() || edge.is_restoring()) else { continue };
-            if edge.speaks(Level::V0_3) {
+            if edge.supports(Feature::QuietHours) {
                 by_link.entry(link).or_default().insert(no);
             } else if let Some(terminal) = cx.tables.terminal_by_no(no) {
                 // An older edge cannot rewind, but a new connection pulls from the start.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Level, NodeId,
+    AppId, Feature, NodeId,
     encoded::EncodedMessage,
     link::{Deliver, FilterDelta, FilterUse, LeaderControl, Order, Transient},
 };
@@ -147,7 +147,7 @@ impl Relay {
         for node in self.routes.0.read().filters.matching(app, &transient.topic, FilterUse::Any) {
             let Some(edge) = roster.edges.get(node) else { continue };
             let Some(link) = edge.live_link() else { continue };
-            cx.out.push(match edge.speaks(Level::V0_3) {
+            cx.out.push(match edge.supports(Feature::MessageOrder) {
                 true => Action::Deliver(link, Deliver::Transient(order, transient.clone())),
                 false => Action::Transient(link, transient.clone(), order),
             });

@@ -1,7 +1,7 @@
 //! Builds the commands that release the due waves and stages of pushes, for the periodic tasks.
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Level, PushId, State, TerminalSet,
+    AppId, Audience, DropReason, Feature, PushId, State, TerminalSet,
     quiet::CATCH_UP_MINUTES,
     wake::{AddressKind, Mark, Unwakeable},
 };
@@ -30,9 +30,9 @@ pub(super) fn step(
     let apps = next_apps(cx, turns);
     let rows_of = |(push, _): &_| Some(due::rows_of_resolving(cx, *push)? + due::rows_of(cx, *push));
     let pushes = turns.take(apps, limit as usize, |app, limit| ready(cx, flight, app, limit), rows_of);
-    (!pushes.is_empty()).then(|| match cx.tables.level() < Level::V0_2 {
-        true => CommandBody::ReleasePushes { limit: pushes.len() as u32 },
-        false => release(cx, flight, pushes),
+    (!pushes.is_empty()).then(|| match cx.tables.has(Feature::PushOptions) {
+        true => release(cx, flight, pushes),
+        false => CommandBody::ReleasePushes { limit: pushes.len() as u32 },
     })
 }
 

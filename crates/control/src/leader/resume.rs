@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    AppId, Level, NodeId, PushId, TerminalNo, TerminalSet,
+    AppId, Feature, NodeId, PushId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{BindingReport, Deliver, LeaderControl, UnbindReason},
 };
@@ -155,7 +155,7 @@ impl Leader {
             let bound = who.and_then(|who| self.restore_binding(edge.node, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
-                    if report.no.is_none() && no.is_registered() && tables.level() >= Level::V0_4 {
+                    if report.no.is_none() && no.is_registered() && tables.has(Feature::LiveRegistration) {
                         let terminal = (report.app, report.terminal.clone());
                         announce_number(&mut self.cx, edge.link, terminal, report.epoch, no);
                     }
@@ -230,7 +230,8 @@ impl Leader {
     /// Returns whether a terminal has to pull from the start, because quiet hours may have held a push that it lacks.
     fn must_rewind(&self, edge: &Restoring, app: AppId, no: TerminalNo) -> bool {
         let (tables, now_ms) = (&self.cx.tables, self.cx.now.wall_ms);
-        let can_rewind = self.roster.edges.get(edge.node).is_some_and(|edge| edge.speaks(Level::V0_3));
+        let can_rewind =
+            self.roster.edges.get(edge.node).is_some_and(|edge| edge.supports(Feature::QuietHours));
         let may_lack_held_push = || {
             let rows = tables.owed(no, PushId(0), self.dispatch.last(), now_ms, OWED_PER_PULL_MAX);
             rows.len() >= OWED_PER_PULL_MAX
@@ -314,7 +315,7 @@ fn admit(
         // and a registered one only from level 9. Always use one under which another connection is bound, so that the
         // epochs decide.
         let counts = |no: TerminalNo| match no.is_registered() {
-            true => tables.level() >= Level::V0_4,
+            true => tables.has(Feature::LiveRegistration),
             false => tables.session(no).is_some(),
         };
         let no =
@@ -327,7 +328,8 @@ fn admit(
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => {
             // If the client has lost this number, a registration has ended its session.
-            let is_former = tables.level() >= Level::V0_4 && tables.terminal_no(app, &terminal) != Some(no);
+            let is_former =
+                tables.has(Feature::LiveRegistration) && tables.terminal_no(app, &terminal) != Some(no);
             if is_former { Err(UnbindReason::Kicked) } else { Ok(Who::Numbered(no)) }
         }
         None if no.is_registered() => Err(UnbindReason::Deleted),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
-    AppId, Epoch, Level, NodeId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Epoch, Feature, NodeId, TerminalId, TerminalNo, TerminalSet,
     limits::SMALL_AUDIENCE_MAX,
     link::{Deliver, LeaderControl, UnbindReason},
 };
@@ -134,9 +134,9 @@ impl Roster {
         self.edges.get(self.edge_of(no)?)?.live_link()
     }
 
-    /// Returns the link of a terminal's edge, if that edge is live and has at least this level.
-    pub(super) fn link_speaking(&self, no: TerminalNo, level: Level) -> Option<LinkId> {
-        self.edges.get(self.edge_of(no)?).filter(|edge| edge.speaks(level))?.live_link()
+    /// Returns the link of a terminal's edge, if that edge is live and supports this feature.
+    pub(super) fn link_supporting(&self, no: TerminalNo, feature: Feature) -> Option<LinkId> {
+        self.edges.get(self.edge_of(no)?).filter(|edge| edge.supports(feature))?.live_link()
     }
 
     /// Returns a terminal's binding, which is under its number or, if it was bound without one, under its name.
@@ -211,7 +211,7 @@ impl Roster {
         reason: UnbindReason,
     ) -> bool {
         let Binding { app, edge, epoch, .. } = binding;
-        let knows_frame = self.edges.get(edge).is_some_and(|edge| edge.speaks(Level::V0_3));
+        let knows_frame = self.edges.get(edge).is_some_and(|edge| edge.supports(Feature::OrderedRevocations));
         if let Some(link) = self.edges.link(edge).filter(|_| knows_frame) {
             out.deliver(link, Deliver::Close(app, terminal.clone(), epoch, reason));
         }
@@ -226,7 +226,9 @@ impl Roster {
         terminal: Option<TerminalId>,
         issued_until: u64,
     ) {
-        for (link, _) in self.edges.welcome_links().filter(|(_, level)| *level >= Level::V0_3) {
+        for (link, _) in
+            self.edges.welcome_links().filter(|(_, level)| level.has(Feature::OrderedRevocations))
+        {
             cx.out.deliver(link, Deliver::Revoke(app, terminal.clone(), issued_until));
         }
         self.edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });

@@ -2,7 +2,7 @@
 //! Also changes the binding of a client that is registered while connected.
 
 use cluster_proto::{
-    AppId, Epoch, Level, TerminalId, TerminalNo, TerminalSet,
+    AppId, Epoch, Feature, TerminalId, TerminalNo, TerminalSet,
     command::Holder,
     link::{Registered, SessionReplyBody, Unbind, UnbindReason},
 };
@@ -34,7 +34,8 @@ impl Unbinder<'_> {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, state)) = self.roster.edges.on(link) else { return };
         let incarnation = state.incarnation;
-        let follows_receipts = state.speaks(Level::V0_4) && self.cx.tables.level() >= Level::V0_4;
+        let follows_receipts =
+            state.supports(Feature::ExactOutcomes) && self.cx.tables.has(Feature::ExactOutcomes);
         self.roster.end_replaced(edge, app, &terminal);
         let tables = &self.cx.tables;
         let no = tables.terminal_no(app, &terminal);

@@ -4,7 +4,7 @@
 //! Normally the edge's receipts are committed before the leader learns that a connection has ended.
 
 use cluster_proto::{
-    Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
+    Feature, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
 };
 use fabric_core::link::{Binding, Handed};
 use raft_store::CommandBody;
@@ -130,7 +130,7 @@ impl Unreported<'_> {
     }
 
     fn is_possible(&self) -> bool {
-        self.cx.tables.level() >= Level::V0_4
+        self.cx.tables.has(Feature::ExactOutcomes)
     }
 }
 

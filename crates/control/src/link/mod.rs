@@ -18,7 +18,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use cluster_proto::{
-    Level,
+    Feature, Level,
     join::Enrolment,
     link::{EdgeControl, Fetch, Hello, LeaderControl, Payload},
 };
@@ -232,14 +232,11 @@ fn exclusion(group: &ControlGroup, peer: &Identity, level: Level) -> Option<&'st
     if is_removed(group, peer) {
         return Some("was removed from the cluster: stop the edge, or let its machine join as a new node");
     }
-    if level >= Level::V0_4 {
-        return None;
-    }
-    if group.tables().has_templates() {
+    if !level.has(Feature::Templates) && group.tables().has_templates() {
         return Some("would deliver the cluster's templates unfilled: upgrade it to 0.4.0");
     }
     // An older edge neither learns the requirement nor reports its own configuration.
-    group.tables().shared_settings().enforces_certificates().then_some(
+    (!level.has(Feature::SharedSettings) && group.tables().shared_settings().enforces_certificates()).then_some(
         "is too old to require client certificates as `carillon cluster settings` has ordered: upgrade it to 0.4.0",
     )
 }

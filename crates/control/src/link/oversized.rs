@@ -7,7 +7,7 @@
 use std::sync::Once;
 
 use cluster_proto::{
-    Level, Message, NodeId,
+    Feature, Level, Message, NodeId,
     limits::{FRAME_LEN_MAX, MQTT_PACKET_LEN_DEFAULT},
     link::{Deliver, InboxReply, Payload, SessionReply, SessionReplyBody, Transient},
 };
@@ -76,7 +76,7 @@ impl Screen {
     }
 
     fn admits(&self, len: usize) -> bool {
-        if self.level >= Level::V0_4 || len <= OLD_PAYLOAD_LEN_MAX {
+        if self.level.has(Feature::LargeMessages) || len <= OLD_PAYLOAD_LEN_MAX {
             return true;
         }
         self.warning.call_once(|| {

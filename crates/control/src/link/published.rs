@@ -4,7 +4,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     link::{Order, Publish, PublishBody, Transient},
 };
 use net::link::Source;
@@ -58,7 +58,8 @@ pub(super) async fn relay(
 }
 
 fn with_order(mut transient: Transient, level: Level) -> Result<(Transient, Order)> {
-    let order = if level >= Level::V0_3 { transient.take_order() } else { Some(Order::default()) };
+    let order =
+        if level.has(Feature::MessageOrder) { transient.take_order() } else { Some(Order::default()) };
     Ok((transient, order.context("the edge sent a QoS 0 message without its position among the pushes")?))
 }
 

@@ -22,7 +22,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     raft_rpc::{Lineage, RaftCall, RaftFrame, RaftStream},
 };
 use net::{
@@ -66,11 +66,11 @@ pub(super) struct Caller {
 impl Caller {
     /// Returns the stream header that identifies this node's cluster on a connection at `level`.
     fn header(&self, level: Level) -> RaftStream {
-        match self.cluster.get().copied().filter(|_| level >= Level::V0_2) {
+        match self.cluster.get().copied().filter(|_| level.has(Feature::ClusterIds)) {
             None => RaftStream::Calls,
             Some(cluster) if !cluster.is_successor() => RaftStream::CallsOf(cluster.id),
             Some(cluster) if self.fences => RaftStream::CallsOfSuccessor(cluster),
-            Some(cluster) if level >= Level::V0_3 => RaftStream::CallsWithoutFencing(cluster),
+            Some(cluster) if level.has(Feature::Restoration) => RaftStream::CallsWithoutFencing(cluster),
             // A node at this level fences itself as soon as it reads the true lineage.
             Some(cluster) if self.spares_older.load(Ordering::Relaxed) => {
                 RaftStream::CallsOfSuccessor(cluster.unrelated())

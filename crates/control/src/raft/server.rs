@@ -26,7 +26,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     raft_rpc::{Lineage, RaftAnswer, RaftCall, RaftRequest, RaftResult, RaftStream},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -142,8 +142,8 @@ impl Refusal {
     /// Converts the refusal to the result that a caller at `level` understands.
     fn to_result(self, level: Level) -> RaftResult {
         match self {
-            Self::Superseded if level >= Level::V0_2 => RaftResult::Superseded,
-            Self::Spared if level >= Level::V0_3 => RaftResult::SupersededWithoutFencing,
+            Self::Superseded if level.has(Feature::ClusterIds) => RaftResult::Superseded,
+            Self::Spared if level.has(Feature::Restoration) => RaftResult::SupersededWithoutFencing,
             _ => RaftResult::Err(self.to_string()),
         }
     }

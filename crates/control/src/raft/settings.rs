@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Context as _;
 use bytes::Bytes;
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     codec::{decode_value, encode_value},
     raft_rpc::RaftCall,
     settings::{NodeSettings, SettingsReport},
@@ -52,8 +52,8 @@ async fn send(
 ) -> anyhow::Result<()> {
     let member = control.group().members().into_iter().find(|member| member.id == leader);
     let addresses = member.context("this node does not know the leader's address yet")?.addresses;
-    // An older leader adopts no settings. Its upgrade begins a new term.
-    if transport.ask_level(leader, &addresses).await? >= Level::V0_4 {
+    // An older leader's upgrade begins a new term.
+    if transport.ask_level(leader, &addresses).await?.has(Feature::SharedSettings) {
         let body = encode_value(report)?.into();
         transport.call(leader, &addresses, RaftCall::Settings, body, CALL_TIMEOUT).await?;
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
+    AppId, EdgeMs, Epoch, Feature, PushHead, PushId, Qos, TerminalId,
     event::Arrival,
     link::{
         Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, Registered, SessionReplyBody,
@@ -207,7 +207,7 @@ impl Binder<'_> {
             after_receipts: self.awaited_receipts(app, &terminal),
             will: ask.will.map(|will| *will),
         };
-        let body = match ask.own_rules.filter(|_| self.link.group_level() >= Some(Level::V0_3)) {
+        let body = match ask.own_rules.filter(|_| self.link.cluster_has(Feature::WillRules)) {
             Some(own_rules) => SessionRequestBody::BindWithRules(bind, own_rules),
             None => SessionRequestBody::Bind(bind),
         };
@@ -326,7 +326,7 @@ impl Binder<'_> {
 
     /// Ends a binding that no connection uses. CONNACK was never sent, so there is no will to publish.
     fn give_back(&mut self, PendingBind { app, terminal, bind_no, .. }: PendingBind, bound: &Bound) {
-        let has_pins = self.link.group_level() >= Some(Level::V0_4);
+        let has_pins = self.link.cluster_has(Feature::RetainedRedelivery);
         let unbind = Unbind {
             app,
             terminal,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{Level, link::SessionRequestBody};
+use cluster_proto::{Feature, link::SessionRequestBody};
 use fabric_core::mqtt::RequestNo;
 
 use super::{context::Context, link::Link};
@@ -33,7 +33,10 @@ impl Confirmations {
             return;
         }
         let waiters = std::mem::take(&mut self.unsent);
-        match link.speaks(Level::V0_4).then(|| link.machine.request(SessionRequestBody::ConfirmFilters)) {
+        match link
+            .supports(Feature::ConfirmedFilters)
+            .then(|| link.machine.request(SessionRequestBody::ConfirmFilters))
+        {
             Some(Some(request)) => drop(self.sent.insert(request, waiters)),
             _ => respond(cx, waiters),
         }

@@ -1,6 +1,6 @@
 //! Passes the receipts of shares to the outbox, and returns credit for them to the leader once per turn of the hub.
 
-use cluster_proto::{Level, link::Credit};
+use cluster_proto::{Feature, link::Credit};
 
 use super::{context::Context, link::Link};
 use crate::messages::ShareReceipts;
@@ -22,7 +22,7 @@ impl Credits {
         ShareReceipts { member, receive_maximum, receipts }: ShareReceipts,
     ) {
         receipts.iter().for_each(|&(push, outcome, share)| link.machine.share_receipt(push, outcome, share));
-        if cx.limits.fixed_share_window || !link.speaks(Level::V0_4) {
+        if cx.limits.fixed_share_window || !link.supports(Feature::ShareCredits) {
             // Without credits, the leader assigns the member more pushes only after its receipts are committed.
             return link.machine.hurry_receipts();
         }

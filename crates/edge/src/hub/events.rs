@@ -8,7 +8,7 @@
 use std::collections::{HashMap, hash_map::Entry};
 
 use cluster_proto::{
-    AppId, Epoch, TerminalId,
+    AppId, Epoch, Feature, TerminalId,
     event::{Arrival, End, Witnessed},
     link::{Publish, PublishBody, UnbindReason},
 };
@@ -89,7 +89,7 @@ impl Events {
         let is_bound = parting.unbind.is_some();
         let body = if epoch.is_some() || (is_bound && link.shared.wants_connections(app)) {
             PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
-        } else if is_bound && parting.follows_messages && link.shared.has_level_8() {
+        } else if is_bound && parting.follows_messages && link.shared.cluster_has(Feature::MessageOrder) {
             PublishBody::Mark
         } else {
             return Some(parting);

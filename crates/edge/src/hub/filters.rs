@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     link::{FilterDelta, FilterUse},
 };
 use fabric_core::{link::PerUse, sys};
@@ -57,7 +57,7 @@ impl FilterCounts {
         if link.machine.is_live()
             && let Some(delta) = self.take_delta()
         {
-            match link.speaks(Level::V0_3) {
+            match link.supports(Feature::MessageOrder) {
                 true => link.machine.filters_changed_in_order(delta),
                 false => link.machine.filters_changed(delta),
             }

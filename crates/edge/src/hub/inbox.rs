@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_proto::{
-    Level,
+    Feature,
     link::{INBOX_REQUESTS_MAX, InboxReply, SessionReplyBody, SessionRequestBody},
 };
 use fabric_core::link::SessionAnswer;
@@ -18,7 +18,7 @@ pub(super) struct InboxRequests(HashMap<u64, oneshot::Sender<InboxReply>>);
 
 impl InboxRequests {
     pub(super) fn forward(&mut self, link: &mut Link, Forward { request, reply }: Forward) {
-        if link.speaks(Level::V0_3)
+        if link.supports(Feature::Inbox)
             && self.0.len() < INBOX_REQUESTS_MAX
             && let Some(number) = link.machine.request(SessionRequestBody::Inbox(request))
         {

@@ -1,7 +1,7 @@
 //! Collects connections and refusals, and reports them to the leader once a second. Nothing waits for a report.
 
 use cluster_proto::{
-    Level, TerminalId, TerminalNo,
+    Feature, TerminalId, TerminalNo,
     event::End,
     last_connection::{Connection, ConnectionReport, Refusal},
     link::EdgeControl,
@@ -34,7 +34,7 @@ impl Default for Unreported {
 
 impl Unreported {
     pub(super) fn note(&mut self, cx: &Context, link: &Link, noted: Noted) {
-        if link.group_level().is_some_and(|level| level < Level::V0_3) {
+        if link.group_level().is_some_and(|level| !level.has(Feature::LastConnections)) {
             return;
         }
         let at_ms = cx.now_ms.0;
@@ -66,7 +66,7 @@ impl Unreported {
         let Self { connections, refusals } = self;
         connections.renew();
         refusals.renew();
-        if !link.machine.is_live() || !link.speaks(Level::V0_3) {
+        if !link.machine.is_live() || !link.supports(Feature::LastConnections) {
             return;
         }
         let age = |at_ms| cx.now_ms.0.saturating_sub(at_ms);

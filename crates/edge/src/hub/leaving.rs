@@ -4,7 +4,7 @@
 //! counts only while it is the leader.
 
 use cluster_proto::{
-    EdgeMs, Level,
+    EdgeMs, Feature,
     drain::{Intake, SendAway},
     link::EdgeControl,
 };
@@ -99,7 +99,7 @@ impl Leaving {
         let is_welcome = link.is_welcome() || link.machine.state() == EdgeState::Draining;
         if self.is_isolated {
             Guidance::CutOff
-        } else if is_welcome && link.speaks(Level::V0_2) {
+        } else if is_welcome && link.supports(Feature::Drains) {
             Guidance::Led
         } else if link.is_open() && link.machine.is_live() {
             Guidance::Unled

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{Level, link::EdgeControl};
+use cluster_proto::{Feature, Level, link::EdgeControl};
 use fabric_core::link::{EdgeLink, EdgeState};
 
 use super::{
@@ -50,9 +50,14 @@ impl Link {
         self.level.is_some()
     }
 
-    /// Returns whether a connection is open and has at least this level.
-    pub(super) fn speaks(&self, level: Level) -> bool {
-        self.level >= Some(level)
+    /// Returns whether a connection is open and has this feature.
+    pub(super) fn supports(&self, feature: Feature) -> bool {
+        self.level.is_some_and(|level| level.has(feature))
+    }
+
+    /// Returns whether the cluster is known to have this feature.
+    pub(super) fn cluster_has(&self, feature: Feature) -> bool {
+        self.group_level.is_some_and(|level| level.has(feature))
     }
 
     /// Returns whether the leader has sent Welcome, and the edge has not sent Draining.

@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, mem};
 
 use cluster_proto::{
-    EdgeMs, Incarnation, Level, PushId,
+    EdgeMs, Feature, Incarnation, PushId,
     link::{
         Deliver, DirectPushes, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason,
         SessionReplyBody, Step,
@@ -283,11 +283,12 @@ impl Linked {
                 all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
             }
             ToHub::ShareReceipts(receipts) => self.credits.add(cx, &mut self.link, receipts),
-            // Lower levels do not record the places of QoS 2 copies, and no session waits for this step.
+            // No session waits for this step.
             ToHub::Step { step, .. }
-                if step.step == Step::MarkIncomplete && self.link.group_level() < Some(Level::V0_4) => {}
+                if step.step == Step::MarkIncomplete
+                    && !self.link.cluster_has(Feature::CopyPerSubscription) => {}
             ToHub::Step { conn, request, step } => {
-                let has_identifiers = self.link.group_level() >= Some(Level::V0_4);
+                let has_identifiers = self.link.cluster_has(Feature::CopyPerSubscription);
                 let seq =
                     self.link.machine.step(if has_identifiers { step } else { step.without_identifier() });
                 self.recording.extend(request.map(|request| (seq, conn, request)));

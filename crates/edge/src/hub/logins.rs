@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     link::{RefuseReason, SessionReplyBody, SessionRequestBody},
     login::{LoginAnswer, LoginAsk, Logins, OptionsByStep},
 };
@@ -60,7 +60,7 @@ impl LoginAsks {
 
     pub(super) fn ask(&mut self, link: &mut Link, Question { ask, answer }: Question) {
         let Some(level) = link.level() else { return };
-        if level < Level::V0_3 && matches!(ask, LoginAsk::KnownElsewhere(..)) {
+        if !level.has(Feature::LoginOptions) && matches!(ask, LoginAsk::KnownElsewhere(..)) {
             let _ = answer.send(Ok(LoginAnswer::KnownElsewhere(false)));
         } else if (self.has_policy || self.has_sign_outs)
             && let Some(request) = link.machine.request(SessionRequestBody::Login(Box::new(ask.at(level))))

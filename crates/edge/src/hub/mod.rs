@@ -50,7 +50,7 @@ mod transients;
 use std::sync::Arc;
 
 use cluster_proto::{
-    EdgeMs, Incarnation, Level, PushId,
+    EdgeMs, Feature, Incarnation, Level, PushId,
     acme::PublicTlsReport,
     bridge::{BridgeReport, BridgeState},
     link::{Deliver, EdgeControl, LeaderControl, NodeAddresses, Welcome},
@@ -230,7 +230,7 @@ impl Hub {
     /// Sends the bridges' counters and states to the leader. Bridges exist only if the leaders support them.
     pub(crate) fn report_bridges(&mut self, reports: Vec<BridgeReport>, states: Vec<BridgeState>) {
         let link = &self.linked.link;
-        if link.is_welcome() && !reports.is_empty() && link.speaks(Level::V0_3) {
+        if link.is_welcome() && !reports.is_empty() && link.supports(Feature::BridgeRecords) {
             link.send_control(&mut self.cx, EdgeControl::BridgeReports(reports));
         }
         if link.is_welcome() && !states.is_empty() {
@@ -348,8 +348,7 @@ impl Hub {
                 link.open(&self.cx, level);
                 self.linked.transients.link_opened();
                 self.settings.link_opened();
-                // A leader of version 0.1.0 does not send the level.
-                if level == Level::V0_1 {
+                if !level.has(Feature::AnnouncedLevel) {
                     self.set_level(level);
                 }
             }
@@ -396,7 +395,7 @@ impl Hub {
     fn greet(&mut self, hello: EdgeControl) {
         let link = &self.linked.link;
         link.send_control(&mut self.cx, hello);
-        if link.speaks(Level::V0_2) {
+        if link.supports(Feature::AnnouncedLevel) {
             link.send_control(&mut self.cx, EdgeControl::Version(net::version::full().to_owned()));
             link.send_control(&mut self.cx, EdgeControl::Listeners(self.reached.clone()));
         }
@@ -419,7 +418,7 @@ impl Hub {
     fn report_public_tls(&mut self) {
         let link = &self.linked.link;
         if let Some(report) =
-            self.public_tls.as_ref().filter(|_| link.is_welcome() && link.speaks(Level::V0_4))
+            self.public_tls.as_ref().filter(|_| link.is_welcome() && link.supports(Feature::Acme))
         {
             link.send_control(&mut self.cx, EdgeControl::PublicTls(report.clone()));
         }

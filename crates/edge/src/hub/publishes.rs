@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::atomic::Ordering};
 
 use cluster_proto::{
-    EdgeMs, Level, TerminalId,
+    EdgeMs, Feature, TerminalId,
     event::Witnessed,
     link::{
         AppReceipts, Inbound, Order, Publish, PublishBody, PublishOutcome, PublishResult, RefuseReason,
@@ -250,7 +250,7 @@ impl Publisher<'_> {
     }
 
     fn has_chains(&self) -> bool {
-        self.link.group_level() >= Some(Level::V0_4)
+        self.link.cluster_has(Feature::PublishChains)
     }
 
     pub(super) fn publish_bundle(&mut self, mut all: BundledPublishes) {
@@ -461,7 +461,7 @@ impl Publisher<'_> {
                 // Only `Unavailable` is ordered after the earlier messages' deliveries, so relaying could overtake.
                 Err(reason)
                     if reason != RefuseReason::Unavailable
-                        && self.link.group_level() >= Some(Level::V0_4) =>
+                        && self.link.cluster_has(Feature::LoggedRefusals) =>
                 {
                     self.count_unlogged(message.message.message().retain);
                     self.cx.respond(conn, ToShard::Published(conn, request, result));

@@ -1,7 +1,7 @@
 //! Collects the pulls of one turn of the hub, so that the leader can serve them together.
 
 use cluster_proto::{
-    Level,
+    Feature,
     link::{PAGES_MAX, PageRequest, SessionRequestBody},
 };
 
@@ -13,7 +13,7 @@ pub(super) struct Pulls(Vec<PageRequest>);
 impl Pulls {
     /// Without a live link a pull is dropped, and its session pulls again on the next one.
     pub(super) fn add(&mut self, link: &mut Link, pull: PageRequest) {
-        if !link.speaks(Level::V0_3) {
+        if !link.supports(Feature::BatchedPulls) {
             let PageRequest { no, epoch, after, max } = pull;
             link.machine.request(SessionRequestBody::Pull { no, epoch, after, max });
         } else if link.machine.is_live() {

@@ -5,7 +5,7 @@
 //! to every other.
 
 use cluster_proto::{
-    Level, Message, PushId, TerminalId, TerminalNo, codec,
+    Feature, Message, PushId, TerminalId, TerminalNo, codec,
     link::{Order, Publish, PublishBody, Transient},
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
@@ -61,7 +61,7 @@ impl Transients {
         if let Err(error) = codec::append_value(message, &mut body) {
             return tracing::warn!("a QoS 0 message cannot be forwarded: {error}");
         }
-        if link.speaks(Level::V0_3) {
+        if link.supports(Feature::MessageOrder) {
             Transient::append_order(&mut body, *order);
         }
         let origin = cx.shared.node;
@@ -76,7 +76,7 @@ impl Transients {
 
     /// Makes the leader read all messages forwarded so far before it continues with the publish lane.
     pub(super) fn fence(&mut self, cx: &mut Context, link: &Link, terminal: TerminalId) {
-        if self.sent > self.fenced && link.speaks(Level::V0_3) {
+        if self.sent > self.fenced && link.supports(Feature::MessageOrder) {
             self.fenced = self.sent;
             link.send(
                 cx,

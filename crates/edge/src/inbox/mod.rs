@@ -20,7 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo,
+    AppId, Feature, TerminalId, TerminalNo,
     link::{INBOX_REQUESTS_MAX, InboxCall, InboxCaller, InboxRefusal, InboxReply, InboxRequest},
 };
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -133,7 +133,7 @@ impl InboxServer {
             return Ok(None);
         };
         let caller = self.authenticate(request::bearer(&head.headers)?, peer)?;
-        if !self.shared.link.has_level_9() {
+        if !self.shared.link.cluster_has(Feature::NativeWakes) {
             call = request::to_level_8(call)?;
         }
         let mut secret = None;
@@ -159,7 +159,7 @@ impl InboxServer {
         if shared.is_handshake_outdated(peer.tls_rules_no) {
             return Err(InboxRefusal::Unavailable);
         }
-        if !shared.link.has_level_8() {
+        if !shared.link.cluster_has(Feature::Inbox) {
             return Err(InboxRefusal::Level);
         }
         if shared.logins.policy().is_revoked(peer.certificate.as_ref()) {

@@ -4,7 +4,7 @@
 use std::borrow::Borrow;
 
 use cluster_proto::{
-    AppId, Outcome, PushId, TerminalId, TerminalNo, Will,
+    AppId, Feature, Outcome, PushId, TerminalId, TerminalNo, Will,
     link::{
         After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, RetainedLeft, RetainedRest, Step,
         UnbindReason, WillFate, WillRenewal,
@@ -223,7 +223,7 @@ impl<T: Transport> Shard<T> {
         let Some(mut receipts) = receipts.filter(|_| has_room) else {
             return self.counters.app_receipts_ignored.increment(1);
         };
-        if !self.linked.shared.has_level_9() {
+        if !self.linked.shared.cluster_has(Feature::Clicks) {
             receipts.forget_buttons();
         }
         if request.is_some() {
@@ -237,7 +237,7 @@ impl<T: Transport> Shard<T> {
         self.await_commit(slot);
         let (Some(conn), Some(grant)) = (self.conn_id(slot), self.grant_of(slot)) else { return };
         let terminal = grant.terminal.clone();
-        match self.linked.shared.has_level_9() {
+        match self.linked.shared.cluster_has(Feature::BundleOptions) {
             true => to_hub::add_pubrel(&mut self.to_hub, (conn, request), terminal, exchange),
             false => self.tell_hub(ToHub::PubRel { conn, request, terminal, exchange }),
         }

@@ -1,7 +1,7 @@
 //! Handles the messages that a shard receives from the hub and from other shards.
 
 use cluster_proto::{
-    AppId, PushId, TerminalId, TerminalNo,
+    AppId, Feature, PushId, TerminalId, TerminalNo,
     link::{Order, OutboundStage, PublishOutcome, PublishResult, RefuseReason, SharedInFlight, UnbindReason},
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
@@ -134,7 +134,7 @@ impl<T: Transport> Shard<T> {
         }
         let follows = result.as_ref().is_ok_and(|part| part.follows);
         let result = result.map(|BoundPart { bound, outbound, .. }| (bound, outbound));
-        if !self.linked.shared.has_level_8() {
+        if !self.linked.shared.cluster_has(Feature::Recalls) {
             self.with_session(conn.slot, |session, _, _| session.decline_metadata());
         }
         self.with_session(conn.slot, |session, at, out| session.handle_bound(at, result, out));
@@ -149,7 +149,7 @@ impl<T: Transport> Shard<T> {
             self.stats.connects += 1;
             self.note_accepted(conn.slot);
             self.recheck_attributes(conn.slot);
-            if !retained.is_empty() && self.linked.shared.has_level_9() {
+            if !retained.is_empty() && self.linked.shared.cluster_has(Feature::RetainedRedelivery) {
                 self.take_retained(conn.slot);
             }
             self.with_session(conn.slot, |session, at, out| session.resume_retained(at, retained, out));

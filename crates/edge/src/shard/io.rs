@@ -4,7 +4,7 @@
 use std::io;
 
 use bytes::{Buf as _, BytesMut};
-use cluster_proto::{EdgeMs, Qos};
+use cluster_proto::{EdgeMs, Feature, Qos};
 use fabric_core::mqtt::{Packet, Reason, credit};
 
 use super::{OUT_PAUSE, READ_LEN, Shard, Transport, connection::Ready, out_buffer::Written};
@@ -144,7 +144,7 @@ impl<T: Transport> Shard<T> {
 
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
         let level_len_max = self.linked.shared.packet_len_max();
-        let keeps_order = self.linked.shared.has_level_8();
+        let keeps_order = self.linked.shared.cluster_has(Feature::MessageOrder);
         let is_lane_full = self.shared.is_lane_full.load(std::sync::atomic::Ordering::Relaxed);
         let is_traced = self.is_traced;
         let Some(connection) = self.connection(slot, serial) else { return false };
@@ -222,7 +222,9 @@ impl<T: Transport> Shard<T> {
             let default = self.session_config.subscriptions_max;
             let link = &self.linked.shared;
             connection.session.limit_subscriptions(link.subscriptions_max(app, default));
-            connection.session.set_confirms_filters(link.has_level_9() && link.has_lease(self.now_ms));
+            connection.session.set_confirms_filters(
+                link.cluster_has(Feature::ConfirmedFilters) && link.has_lease(self.now_ms),
+            );
         }
     }
 

@@ -1,7 +1,7 @@
 //! Forwards the messages that terminals publish: through the log, or with QoS 0 directly to the subscribers.
 
 use cluster_proto::{
-    EdgeMs, Qos,
+    EdgeMs, Feature, Qos,
     bundle::may_bundle,
     link::{BundledPublish, Order, PublishBody, PublishOptions},
 };
@@ -38,8 +38,8 @@ impl<T: Transport> Shard<T> {
             retained_ttl_ms,
         });
         let link = &self.linked.shared;
-        let has_level = if options.is_some() { link.has_level_9() } else { link.has_level_8() };
-        if has_level && may_bundle(&message) {
+        let needed = if options.is_some() { Feature::BundleOptions } else { Feature::Bundles };
+        if link.cluster_has(needed) && may_bundle(&message) {
             let (Some(conn), Some(grant)) = (self.conn_id(slot), self.grant_of(slot)) else { return };
             let head = BundledPublish { terminal: grant.terminal.clone(), ttl_ms };
             return to_hub::add_publish(
@@ -52,10 +52,12 @@ impl<T: Transport> Shard<T> {
         }
         message.payload = self.shared.large_budget.hold(message.payload);
         let size = message.size();
-        let body = Box::new(match exchange.zip(previous).filter(|_| self.linked.shared.has_level_8()) {
-            Some((exchange, previous)) => PublishBody::PushAfter { message, ttl_ms, exchange, previous },
-            None => PublishBody::Push { message, ttl_ms, exchange },
-        });
+        let body = Box::new(
+            match exchange.zip(previous).filter(|_| self.linked.shared.cluster_has(Feature::MessageOrder)) {
+                Some((exchange, previous)) => PublishBody::PushAfter { message, ttl_ms, exchange, previous },
+                None => PublishBody::Push { message, ttl_ms, exchange },
+            },
+        );
         self.ask(slot, |conn, _, terminal| ToHub::Publish {
             conn,
             request,

@@ -13,7 +13,7 @@ mod search;
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    EdgeMs, Epoch, Incarnation, LeaderMs, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    EdgeMs, Epoch, Feature, Incarnation, LeaderMs, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
         BindingReport, Committed, Credit, EdgeControl, ExchangeStep, FilterDelta, HeldForShare, Hello,
         Lane as LaneName, LeaderControl, NodeAddresses, Publish, Published, SessionReply, SessionReplyBody,
@@ -360,17 +360,17 @@ impl EdgeLink {
         if self.state != EdgeState::Resuming {
             return;
         }
-        if self.level < Level::V0_3 {
+        if !self.level.has(Feature::ShareAssignments) {
             self.outbox.forget_assignments();
             shared.iter_mut().for_each(|(_, assignment)| *assignment = None);
         }
         for (push, set) in self.outbox.uncommitted() {
             *in_flight.entry(push).or_default() |= &set;
         }
-        if self.level < Level::V0_4 {
+        if !self.level.has(Feature::ExactOutcomes) {
             self.outbox.forget_unacknowledged();
         }
-        let last_publish = (self.level >= Level::V0_4).then_some(self.publishes.last_seq());
+        let last_publish = self.level.has(Feature::OrderedSessionEnd).then_some(self.publishes.last_seq());
         let frames = report_frames::resume(bindings, filters, in_flight, &shared, last_publish);
         self.outputs.extend(frames.into_iter().map(EdgeOutput::Control));
     }
@@ -422,7 +422,8 @@ impl EdgeLink {
 
     /// Adds a share's receipt to the outbox.
     pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
-        let outcome = if self.level >= Level::V0_3 { outcome } else { outcome.without_assignment() };
+        let outcome =
+            if self.level.has(Feature::ShareAssignments) { outcome } else { outcome.without_assignment() };
         if self.is_understood(outcome) {
             self.outbox.add_of_share(push, outcome, share);
         }
@@ -431,7 +432,7 @@ impl EdgeLink {
     fn is_understood(&self, outcome: Outcome) -> bool {
         // Until it resumes, the edge does not know its next leader.
         let is_linked = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
-        outcome != Outcome::Unacknowledged || self.level >= Level::V0_4 || !is_linked
+        outcome != Outcome::Unacknowledged || self.level.has(Feature::ExactOutcomes) || !is_linked
     }
 
     /// Queues a step of a QoS 2 exchange behind all earlier receipts and steps. It is committed when
@@ -610,7 +611,7 @@ impl EdgeLink {
         while let Some(batch) = self.outbox.next_unsent(now_ms) {
             self.outputs.push_back(EdgeOutput::Receipts(batch));
         }
-        if let Some(seq) = self.outbox.take_awaited().filter(|_| self.level >= Level::V0_4) {
+        if let Some(seq) = self.outbox.take_awaited().filter(|_| self.level.has(Feature::ReceiptWaits)) {
             self.control(EdgeControl::AwaitReceipts(seq));
         }
     }

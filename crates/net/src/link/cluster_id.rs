@@ -1,7 +1,7 @@
 //! Asks a control node for the id of its cluster, without opening a link.
 
 use anyhow::{Result, ensure};
-use cluster_proto::{Level, link::StreamHeader, raft_rpc::ClusterId};
+use cluster_proto::{Feature, link::StreamHeader, raft_rpc::ClusterId};
 
 use crate::{
     Connection,
@@ -10,7 +10,7 @@ use crate::{
 
 /// Requests the cluster id. Returns `None` if the node has no cluster or is too old. The caller bounds the time.
 pub async fn ask(connection: &Connection) -> Result<Option<ClusterId>> {
-    if connection.level < Level::V0_3 {
+    if !connection.level.has(Feature::Restoration) {
         return Ok(None);
     }
     let mut question = open_uni::<_, ()>(&connection.quic, &StreamHeader::Cluster).await?;

@@ -14,7 +14,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level,
+    Feature,
     acme::{AcmeCertificate, AcmeChange, AcmeState, AcmeTarget},
     audit::{Act, Actor, Shelf},
 };
@@ -111,7 +111,7 @@ impl Keeper<'_> {
     async fn step(&mut self) -> anyhow::Result<()> {
         let (tables, target) = (self.control.group().tables(), &self.options.target);
         let is_on = !target.domains.is_empty();
-        if is_on && tables.level() < Level::V0_4 {
+        if is_on && !tables.has(Feature::Acme) {
             self.check.warning("ACME needs level 9: finish the upgrade, and do not hold the level");
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{
-    AppId, Level, NodeId,
+    AppId, Feature, NodeId,
     wake::{Service, WakeReply},
 };
 use control::{
@@ -169,7 +169,10 @@ impl Sender {
         let Some(caller) = &self.caller else { return };
         let (group, now_ms) = (self.control.group(), self.control.group().now_ms());
         let tables = group.tables();
-        if self.machine.waiting() > 0 && now_ms >= self.read_members_at_ms && tables.level() >= Level::V0_4 {
+        if self.machine.waiting() > 0
+            && now_ms >= self.read_members_at_ms
+            && tables.has(Feature::DistributedWakes)
+        {
             self.read_members_at_ms = now_ms + READ_MEMBERS_EVERY_MS;
             self.members = group.members();
             self.placement.set_members(&self.members.iter().map(|member| member.id).collect::<Vec<_>>());

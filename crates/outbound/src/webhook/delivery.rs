@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{Level, fallback::FallbackChange};
+use cluster_proto::{Feature, fallback::FallbackChange};
 use control::ControlHandle;
 use fabric_core::link::backoff::Backoff;
 use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock};
@@ -225,7 +225,7 @@ impl Delivery {
         let Some(Oversized { probe, notice, description }) = self.batch.oversized() else {
             return Answer::TooLarge(why);
         };
-        if self.control.group().tables().level() < Level::V0_3 {
+        if !self.control.group().tables().has(Feature::SkippedWebhookItems) {
             return Answer::TooLarge(format!(
                 "{why}, or finish the upgrade so that the webhook can skip {description}"
             ));

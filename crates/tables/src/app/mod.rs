@@ -11,7 +11,7 @@ pub(super) mod unknown_ids;
 pub(super) mod when_full;
 
 use cluster_proto::{
-    AppId, Level, PushId,
+    AppId, Feature, PushId,
     command::Quotas,
     rows::{AppRow, Head, Removal},
 };
@@ -119,7 +119,7 @@ pub(super) fn delete(txn: &mut Txn<'_>, app: AppId) -> Result<Applied, StoreErro
     }
     let Some(mut row) = find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
     row.removal =
-        Some(if txn.level() >= Level::V0_2 { Removal::Pending(PushId(0)) } else { Removal::Terminals });
+        Some(if txn.has(Feature::BoundedRemoval) { Removal::Pending(PushId(0)) } else { Removal::Terminals });
     txn.put(keys::app(app), &row);
     txn.effects.push(Effect::Revoked { app, terminal: None, issued_until: u64::MAX });
     txn.effects.push(Effect::AppsChanged);

@@ -3,7 +3,7 @@
 //! Version 0.1.0 refused such a push, and 0.2.0 skips the ids. An upgraded cluster keeps the behaviour that its
 //! back-ends expect, until an operator changes the setting for an app.
 
-use cluster_proto::{AppId, Level, settings::UnknownIds};
+use cluster_proto::{AppId, Feature, settings::UnknownIds};
 
 use crate::{
     Applied, Refusal, Tables, app,
@@ -13,7 +13,7 @@ use crate::{
 impl Tables {
     /// Returns whether an app's pushes skip unregistered terminal ids or are refused.
     pub fn unknown_ids(&self, app: AppId) -> UnknownIds {
-        if self.level() < Level::V0_2 {
+        if !self.has(Feature::SkippedUnknownIds) {
             return UnknownIds::Refuse;
         }
         let stored = self.ask(|view| match read(view, &keys::unknown_ids(app))? {

@@ -4,7 +4,7 @@
 //! terminals that have lost such pushes since, because they were deleted, lost their user or unsubscribed.
 
 use cluster_proto::{
-    AppId, Audience, Level, Message, PushId, PushKind, TerminalSet,
+    AppId, Audience, Feature, Message, PushId, PushKind, TerminalSet,
     command::{AcceptPush, CommandBody, ResolvedAudience, ResolvedLate},
     limits::PROPOSAL_LEN_MAX,
     rows::{AudienceFilterRow, Head},
@@ -104,7 +104,7 @@ impl Tables {
 fn rows_in_apply(view: &View, app: AppId, audience: &Audience) -> Result<Option<u64>, StoreError> {
     let step_rows = u64::from(view.agreed.step_rows);
     let Ok(audience) = saved::expanded(view, app, audience)? else { return Ok(Some(0)) };
-    if view.agreed.level < Level::V0_4 {
+    if !view.agreed.level.has(Feature::ResolvedAudiences) {
         return Ok(Some(0));
     }
     let for_names = audience.names() as u64 * ROWS_PER_NAME;

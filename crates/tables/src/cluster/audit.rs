@@ -2,10 +2,10 @@
 //!
 //! Records are stored on *shelves*: separate bounded lists, so that routine calls cannot displace the records of
 //! administration. Each shelf keeps its newest records under consecutive ordinals. The cluster has shelves, and from
-//! [`Level::V0_3`] on each app has its own, keyed by the app's number.
+//! [`Feature::AppAudit`] on each app has its own, keyed by the app's number.
 
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     audit::{Act, AuditRow, DELETED_APPS_MAX, DeletedApps, RECORDS_MAX, Shelf},
 };
 
@@ -38,7 +38,7 @@ fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError>
     if act.shelf == Shelf::Administration {
         return Ok((None, act.shelf));
     }
-    let app = if txn.level() >= Level::V0_3 { txn.read(&keys::app_name(&act.app))? } else { None };
+    let app = if txn.has(Feature::AppAudit) { txn.read(&keys::app_name(&act.app))? } else { None };
     Ok((app, if app.is_some() { act.shelf } else { Shelf::Routine }))
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn redact(
 /// Adds an app that is being removed to the deleted apps whose audit records are kept. If there are too many, it first
 /// deletes up to `limit` records of the app that was deleted first. Returns `false` if it must be called again.
 pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
-    if txn.level() < Level::V0_3 || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
+    if !txn.has(Feature::AppAudit) || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
         return Ok(true);
     }
     let DeletedApps(mut kept) = txn.read(&keys::audited_deleted_apps())?.unwrap_or_default();

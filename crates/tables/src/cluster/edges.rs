@@ -4,7 +4,7 @@
 //! order (I13).
 
 use cluster_proto::{
-    Incarnation, Level, NodeId,
+    Feature, Incarnation, NodeId,
     command::BundlePart,
     link::{BundleResults, Lane, Origin},
     rows::{BundleProgress, EdgeRow, LANES},
@@ -111,7 +111,7 @@ pub(crate) fn admit(
 
 /// Returns how many messages of an edge's partly applied bundle are decided, and which of them were refused.
 pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgress, StoreError> {
-    let row = if txn.level() >= Level::V0_4 { txn.read(&keys::bundle_progress(edge))? } else { None };
+    let row = if txn.has(Feature::DeferredWork) { txn.read(&keys::bundle_progress(edge))? } else { None };
     Ok(row.unwrap_or_default())
 }
 

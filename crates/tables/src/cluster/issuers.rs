@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    Level,
+    Feature,
     access::{Issuer, IssuerRow, TTL_MAX_S, TokenRow},
 };
 
@@ -81,7 +81,7 @@ pub(super) fn note(txn: &mut Txn<'_>, id: &str, issuer: Issuer) -> Result<(), St
 /// Removes the record of who issued an expired token. If tokens that it issued may still be valid, queues the token
 /// again for the time at which the record can be removed.
 pub(super) fn expire(txn: &mut Txn<'_>, id: &str) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_3 {
+    if !txn.has(Feature::TokenIssuers) {
         return Ok(());
     }
     match txn.read::<IssuerRow>(&keys::token_issuer(id))? {

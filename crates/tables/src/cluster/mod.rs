@@ -20,7 +20,7 @@ pub(super) mod shared_settings;
 pub(super) mod signing;
 
 use cluster_proto::{
-    Level, Partition,
+    Feature, Level, Partition,
     raft_rpc::{ClusterId, Lineage},
     rows::TimeRow,
     settings::{ClusterSettings, SettingsChange, UnknownIds},
@@ -41,6 +41,11 @@ impl Tables {
     /// Returns the cluster's level, which is also the format version of the tables.
     pub fn level(&self) -> Level {
         self.view().agreed.level
+    }
+
+    /// Returns whether the cluster's level has this feature.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.level().has(feature)
     }
 
     /// Returns the cluster id, which exists from [`Level::V0_2`] on.
@@ -86,7 +91,7 @@ pub(super) fn raise(
         txn.effects.push(Effect::AgreementChanged);
         txn.put(keys::format(), &level.number());
         txn.agreed.level = level;
-        if before < Level::V0_2 {
+        if !before.has(Feature::ClusterSettings) {
             set(txn, settings);
             let id = ClusterId(txn.head.at_ms);
             txn.put(keys::cluster_id(), &id);
@@ -102,10 +107,10 @@ pub(super) fn raise(
 }
 
 pub(super) fn change_settings(txn: &mut Txn<'_>, change: &SettingsChange) -> Result<Applied, StoreError> {
-    debug_assert!(txn.level() >= Level::V0_2, "no leader proposes this command below level 7");
+    debug_assert!(txn.has(Feature::ClusterSettings), "no leader proposes this command below level 7");
     txn.effects.push(Effect::AgreementChanged);
     set(txn, txn.settings().changed(change));
-    if change.ttl_default_ms.is_some() && txn.level() >= Level::V0_3 {
+    if change.ttl_default_ms.is_some() && txn.has(Feature::PublishTtl) {
         txn.put(keys::ttl_default_is_set(), &());
     }
     Ok(Applied::Done)

@@ -4,7 +4,7 @@
 //! `publish-ttl`.
 
 use cluster_proto::{
-    Level,
+    Feature,
     limits::{PUSH_TTL_DEFAULT, PUSH_TTL_MAX},
     settings::publish_lifetime_ms,
 };
@@ -28,7 +28,7 @@ impl Tables {
 
 fn in_force(tables: &impl Read, agreed: &Agreed) -> Result<u64, StoreError> {
     let default_ms = agreed.settings.ttl_default_ms;
-    if agreed.level < Level::V0_3 {
+    if !agreed.level.has(Feature::PublishTtl) {
         return Ok(default_ms);
     }
     if let Some(ttl_ms) = read(tables, &keys::publish_ttl())? {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     link::{BundleResults, Lane, Origin, Predecessor, RefuseReason},
     rows::{LANES, RefusalsRow, RefusedInBundles, RefusedRow},
 };
@@ -25,7 +25,7 @@ use crate::storage::{
 pub(crate) fn remember(txn: &mut Txn<'_>, origin: &Origin, reason: RefuseReason) -> Result<(), StoreError> {
     let mut results = BundleResults::default();
     results.set(0, Err(reason));
-    if txn.level() < Level::V0_4 { remember_number(txn, origin) } else { append(txn, origin, results) }
+    if txn.has(Feature::LoggedRefusals) { append(txn, origin, results) } else { remember_number(txn, origin) }
 }
 
 /// Remembers which messages of a bundle were refused, if any were.
@@ -37,7 +37,7 @@ pub(crate) fn remember_in_bundle(
     if results.refused() == 0 {
         return Ok(());
     }
-    if txn.level() >= Level::V0_4 {
+    if txn.has(Feature::LoggedRefusals) {
         return append(txn, origin, results);
     }
     let key = keys::refused_in_bundles(origin.edge);

@@ -2,7 +2,7 @@
 //! periods of data were lost.
 
 use cluster_proto::{
-    Level,
+    Feature,
     login::{Logins, OptionsByStep},
     restoration::{GAPS_MAX, Gap, Gaps, Restoration, RestorationChange},
 };
@@ -85,7 +85,7 @@ pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
         txn.put(keys::deadlines_restarted(), &txn.now_ms());
         // The outage counts as ending now, because terminals may have been refused until now, and a short deadline
         // would pass while they wait to reconnect.
-        if txn.level() >= Level::V0_4 {
+        if txn.has(Feature::FallbackControl) {
             txn.put(keys::outage_ended(), &txn.now_ms());
         }
     }

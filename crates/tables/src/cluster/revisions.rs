@@ -3,14 +3,14 @@
 //!
 //! A *revision* is a count of applied commands. All apps share the rows, so there are only a few and none is removed.
 
-use cluster_proto::{Level, audit::Act};
+use cluster_proto::{Feature, audit::Act};
 
 use crate::storage::{error::StoreError, keys, txn::Txn};
 
 /// If the action changes a kind of settings, records the current command as their revision. Must be called for every
 /// audited command that is not refused.
 pub(crate) fn note(txn: &mut Txn<'_>, act: &Act) {
-    if let Some(settings) = act.settings().filter(|_| txn.level() >= Level::V0_4) {
+    if let Some(settings) = act.settings().filter(|_| txn.has(Feature::ConfigurationFiles)) {
         let revision = txn.head.commands;
         txn.put(keys::settings_revision(settings), &revision);
     }

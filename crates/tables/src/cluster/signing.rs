@@ -4,7 +4,7 @@
 //! until everything that it signed has expired.
 
 use cluster_proto::{
-    Level,
+    Feature,
     access::{KeyRow, TTL_MAX_S},
     credential::{PublicKey, REHEARSAL_KEY_PREFIX, SigningKey},
 };
@@ -107,7 +107,7 @@ pub(crate) fn install_key(txn: &mut Txn<'_>, key: &SigningKey) -> Result<Applied
     txn.head.signing_keys += 1;
     txn.insert(keys::signing_key(txn.head.signing_keys), key);
     txn.effects.push(Effect::KeysChanged);
-    if txn.level() >= Level::V0_2 {
+    if txn.has(Feature::AccessRecords) {
         let now_ms = Some(txn.now_ms());
         if let Some(replaced) = before.pop() {
             txn.put(keys::key_times(&replaced.kid), &KeyRow { until_ms: now_ms, ..replaced.signed });

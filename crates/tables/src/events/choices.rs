@@ -3,7 +3,7 @@
 //! Edges and the leader filter events by these choices. Apply records every event that it is given.
 
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature, Level,
     event::{CHOICES_LEN_MAX, Choice, Choices},
 };
 
@@ -61,7 +61,7 @@ pub fn set_choice(choices: &mut Choices, app: AppId, choice: Choice, level: Leve
     }
     let after = choices.size();
     let is_own = after <= before || (after - of_others <= OWN_LEN && after <= WITH_OWN_LEN_MAX);
-    after <= CHOICES_LEN_MAX || (is_own && level >= Level::V0_3)
+    after <= CHOICES_LEN_MAX || (is_own && level.has(Feature::AppAllowances))
 }
 
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {

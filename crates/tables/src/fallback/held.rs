@@ -5,7 +5,7 @@
 //! would hand a terminal over is set aside. Items not known to be posted leave the stream, and get a new deadline.
 
 use cluster_proto::{
-    AppId, DropReason, Level, PushId, State,
+    AppId, DropReason, Feature, PushId, State,
     fallback::{DeadlineRow, HandOverRow},
     receipts::StreamCursor,
     rows::{QueueId, ReleasePhase, Work},
@@ -110,7 +110,7 @@ pub(crate) fn is_needed(txn: &Txn<'_>) -> Result<bool, StoreError> {
 
 /// Starts holding the unfinished fallbacks of all pushes so far.
 pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 || !txn.agreed.has_fallbacks {
+    if !txn.has(Feature::FallbackControl) || !txn.agreed.has_fallbacks {
         return Ok(());
     }
     let upto = txn.push_id(txn.head.last_push);

@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 
 use cluster_proto::{
-    Level, TerminalNo, TerminalSet,
+    Feature, TerminalNo, TerminalSet,
     fallback::{DeadlineRow, FallbackRow, LostTerminalsRow, OUTAGE_WAIT_MAX_MS},
 };
 
@@ -71,7 +71,7 @@ pub(super) fn postpone(
     row: &mut FallbackRow,
     (by_state, users): (&mut Vec<(u8, TerminalSet)>, &Users),
 ) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 || by_state.is_empty() {
+    if !txn.has(Feature::FallbackControl) || by_state.is_empty() {
         return Ok(());
     }
     let default_ms = row.options.after_ms.clamp(*DEFAULT_WAIT_MS.start(), *DEFAULT_WAIT_MS.end());

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, TerminalSet,
+    Feature, TerminalSet,
     fallback::{DeadlineRow, FallbackRow},
     profile::Profile,
     quiet::{CATCH_UP_MINUTES, MINUTE_MS},
@@ -36,7 +36,7 @@ pub(super) fn superseded(
     terminals: &RoaringBitmap,
     local_minutes: &LocalMinutes,
 ) -> Result<RoaringBitmap, StoreError> {
-    if txn.level() < Level::V0_4 || !txn.agreed.has_quiet_hours || !push.row.options.urgent {
+    if !txn.has(Feature::CollapseByRelease) || !txn.agreed.has_quiet_hours || !push.row.options.urgent {
         return Ok(RoaringBitmap::new());
     }
     let superseded = WakeSet::SupersededUnlessQuiet.among(txn, push.id, terminals)?;

@@ -8,7 +8,7 @@
 //! leader neither exceeds the budget nor charges a repeated item again.
 
 use cluster_proto::{
-    AppId, Level, PushId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, Feature, PushId, State, TerminalId, TerminalNo, TerminalSet,
     fallback::{ADMITTED_MAX, DeadlineRow, FallbackRow, HandOverRow},
     profile::Profile,
     receipts::{Feed, ReceiptKind, StreamCursor},
@@ -242,7 +242,7 @@ pub(super) fn append(
         &HandOverRow { push, at_ms: txn.now_ms(), selected_at, by_state, previous },
     );
     // The terminals of a deadline that was reopened after a restore are already marked, and must not count twice.
-    if deadline.is_listed && txn.level() >= Level::V0_4 {
+    if deadline.is_listed && txn.has(Feature::FallbackControl) {
         let named = super::names::split_off(&mut all.bitmap().into_owned());
         row.handed_over += named.difference_len(&WakeSet::HandedOverNames.among(txn, push, &named)?);
         WakeSet::HandedOverNames.add(txn, push, &named)?;
@@ -298,7 +298,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     }
     let mut all = txn.keys(&keys::wake_sets(push.id), usize::MAX)?;
     all.push(keys::fallback(push.id));
-    if txn.level() >= Level::V0_4 {
+    if txn.has(Feature::FallbackControl) {
         all.extend([held, keys::discarded_fallback(push.id)]);
         if txn.agreed.has_rules {
             all.extend(super::names::stored_keys(txn, push)?);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{DropReason, Level, PushId, PushKind, State, TerminalNo, rows::OwedValue};
+use cluster_proto::{DropReason, Feature, PushId, PushKind, State, TerminalNo, rows::OwedValue};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -35,8 +35,11 @@ pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo
     if handed_out::holder(txn, push, share)?.is_none()
         && let Some(mut push) = PushSets::open(txn, push)?
     {
-        let state =
-            if txn.level() >= Level::V0_4 { State::Sent } else { State::Dropped(DropReason::SessionGone) };
+        let state = if txn.has(Feature::ShareExchanges) {
+            State::Sent
+        } else {
+            State::Dropped(DropReason::SessionGone)
+        };
         push.settle(txn, &RoaringBitmap::from([share.0]), state)?;
         push.close(txn)?;
     }

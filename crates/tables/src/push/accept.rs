@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
+    AppId, Feature, LeaderMs, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions, ResolvedAudience},
     enough::Enough,
     fallback::FallbackOptions,
@@ -205,7 +205,7 @@ pub(crate) fn insert(
             update_fallbacks(txn, &sets, &stored.0, is_online_only)?;
         }
         let sender =
-            if by_back_end || txn.level() < Level::V0_3 { Sender::BackEnd } else { Sender::Terminal };
+            if by_back_end || !txn.has(Feature::PublishTtl) { Sender::BackEnd } else { Sender::Terminal };
         sets.insert(txn, sender, message, personal, category)?;
         stored
     } else {
@@ -244,7 +244,7 @@ fn update_fallbacks(
 /// Returns whether a push is simple enough to be stored in a bundle.
 fn is_plain(txn: &Txn<'_>, row: &PushRow) -> bool {
     let PushOptions { urgent: _, collapse_key, release } = &row.options;
-    txn.level() >= Level::V0_3
+    txn.has(Feature::Bundles)
         && row.audience_len <= SMALL_AUDIENCE_MAX as u64
         && collapse_key.is_none()
         && release.is_none()

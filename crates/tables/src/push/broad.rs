@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, State, TerminalNo, TerminalSet,
+    AppId, AppReceipt, Feature, PushId, State, TerminalNo, TerminalSet,
     rows::{KIND_AUDIENCE, OwedValue, QueueId, Slice, WaveRow, Work},
 };
 use roaring::RoaringBitmap;
@@ -129,7 +129,7 @@ pub(super) fn accept(
             rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
         } else {
             txn.insert(index.of_block(block), &value);
-            if txn.level() >= Level::V0_4 {
+            if txn.has(Feature::IndexByApp) {
                 txn.insert(index.by_app(block), &());
             }
         }
@@ -210,7 +210,7 @@ pub(super) fn make_sparse_late(
 /// Replaces the row of a block by one for each pending terminal.
 fn make_sparse(txn: &mut Txn<'_>, index: Index, block: u16, value: OwedValue) -> Result<(), StoreError> {
     txn.delete(index.of_block(block));
-    if txn.level() >= Level::V0_4 {
+    if txn.has(Feature::IndexByApp) {
         txn.delete(index.by_app(block));
     }
     let sets = txn.block(index.push, block)?;

@@ -18,7 +18,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    DropReason, Level, PushId, State, TerminalNo, TerminalSet,
+    DropReason, Feature, Level, PushId, State, TerminalNo, TerminalSet,
     rows::{AudienceRow, CollapseRow},
 };
 use roaring::RoaringBitmap;
@@ -113,7 +113,10 @@ pub(crate) fn replace(
 
 /// Returns whether quiet hours could delay a newer push but not `older`, because only `older` is urgent.
 pub(super) fn may_be_held_instead(txn: &Txn<'_>, older: &PushSets, is_newer_urgent: bool) -> bool {
-    txn.level() >= Level::V0_4 && txn.agreed.has_quiet_hours && older.row.options.urgent && !is_newer_urgent
+    txn.has(Feature::CollapseByRelease)
+        && txn.agreed.has_quiet_hours
+        && older.row.options.urgent
+        && !is_newer_urgent
 }
 
 /// See `Tables::collapses`.
@@ -200,7 +203,7 @@ struct Newer<'a> {
 
 impl<'a> Newer<'a> {
     fn of(tables: &impl Read, push: &'a PushSets, level: Level) -> Result<Self, StoreError> {
-        let follows_release = level >= Level::V0_4;
+        let follows_release = level.has(Feature::CollapseByRelease);
         let (first, last) = if follows_release { push.released_ids(tables)? } else { (push.id, push.id) };
         Ok(Self { push, gets: gets(tables, push)?, follows_release, first, last })
     }

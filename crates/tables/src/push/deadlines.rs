@@ -3,7 +3,7 @@
 //! Pushes with an open deadline are indexed by their collapse key, for [`super::supersede`].
 
 use cluster_proto::{
-    Level, PushId, TerminalNo, TerminalSet,
+    Feature, PushId, TerminalNo, TerminalSet,
     fallback::{DeadlineRow, FallbackOptions, FallbackRow},
     rows::{AudienceFilterRow, AudienceRow, Slice},
 };
@@ -171,7 +171,7 @@ pub(crate) fn postpone(
 pub(crate) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
     if deadline.is_listed {
         txn.delete(keys::deadline_terminals(deadline.push, deadline.ordinal));
-        if txn.level() >= Level::V0_4 {
+        if txn.has(Feature::FallbackControl) {
             txn.delete(keys::outage_waits(deadline.push, deadline.ordinal));
         }
     }
@@ -180,7 +180,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
 /// Holds a push's fallback, if it has one, until an operator decides on it.
 pub(crate) fn hold(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::held_fallback(push.row.app, push.id);
-    if txn.level() >= Level::V0_4 && row(txn, push.id)?.is_some() && txn.get(&key)?.is_none() {
+    if txn.has(Feature::FallbackControl) && row(txn, push.id)?.is_some() && txn.get(&key)?.is_none() {
         txn.put(key, &txn.now_ms());
     }
     Ok(())

@@ -2,7 +2,7 @@
 //! building a `PushRow` first. The tables change exactly as by [`super::accept::insert`].
 
 use cluster_proto::{
-    LeaderMs, Level, PushHead, State,
+    Feature, LeaderMs, PushHead, State,
     command::BundledPush,
     rows::{Sender, Slot, SmallTarget},
 };
@@ -37,7 +37,7 @@ pub(crate) fn insert(
 ) -> Result<Option<PushHead<LeaderMs>>, StoreError> {
     let (len, is_personal) = (audience.len(), !audience.personal.is_empty());
     let needs_rows = (is_personal && audience.personal.len() < len)
-        || ((is_personal || category.is_some()) && txn.level() < Level::V0_4);
+        || ((is_personal || category.is_some()) && !txn.has(Feature::BundleOptions));
     if len == 0 || needs_rows {
         return Ok(None);
     }

@@ -4,7 +4,7 @@
 //! A broad push can have millions of these deliveries, so from level 9 their targets (terminals or shares) are also
 //! stored as bitmaps.
 
-use cluster_proto::{Level, PushId, TerminalNo};
+use cluster_proto::{Feature, PushId, TerminalNo};
 use roaring::RoaringBitmap;
 
 use super::spans;
@@ -65,7 +65,7 @@ pub(crate) fn remove(
     txn.delete(keys::handed_out(push, target, no, packet_id));
     let key = keys::handed_out_set(push, target);
     // A bundled push is small, and has no sets.
-    if txn.level() >= Level::V0_4
+    if txn.has(Feature::ExactOutcomes)
         && !txn.is_in_young_bundle(push)
         && txn.existing_set_mut(key.clone())?.is_some()
         && holder(txn, push, target)?.is_none()

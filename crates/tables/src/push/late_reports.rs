@@ -3,7 +3,7 @@
 //!
 //! The former or the current user may have caused such a report, so it counts for the terminal but for no user.
 
-use cluster_proto::{AppReceipt, Level, PushId, TerminalNo};
+use cluster_proto::{AppReceipt, Feature, PushId, TerminalNo};
 use roaring::RoaringBitmap;
 
 use super::{recipients::Recipients, sets::PushSets};
@@ -17,7 +17,7 @@ pub(crate) fn note(
     no: TerminalNo,
     what: AppReceipt,
 ) -> Result<(), StoreError> {
-    if txn.level() >= Level::V0_3
+    if txn.has(Feature::SignIns)
         && txn.get(&keys::logged_out_at(no))?.is_some()
         && Recipients::of(txn, push, RoaringBitmap::from([no.0]))?.current.is_empty()
     {

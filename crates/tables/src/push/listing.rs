@@ -4,7 +4,7 @@
 //! call does a bounded amount of work, and returns where to continue.
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, Message, PushId, State, TerminalNo,
+    AppId, AppReceipt, Feature, Level, Message, PushId, State, TerminalNo,
     campaign::PushLabel,
     rows::{AudienceRow, IdempotencyRow, Sender},
 };
@@ -198,7 +198,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
                     let [from, end] = [oldest, end].map(keys::push_labels);
                     tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
                 }
-                Some(ListKind::Scheduled | ListKind::Held) if self.level >= Level::V0_3 => {
+                Some(ListKind::Scheduled | ListKind::Held) if self.level.has(Feature::ReleaseControl) => {
                     let [from, upto] = [oldest, end].map(|id| keys::scheduled(query.app, id));
                     tables.scan_back(&from, upto, &mut |key, _| self.look_up(keys::push_in(key)?))?;
                     // Scan the pushes that are older than the index. If the page is already full, the scan stops at

@@ -4,7 +4,7 @@
 //! An older push that has settled is in no index, so the dismissal cannot name it. The newer push is indexed instead,
 //! until it is purged, and is looked up when the terminal asks about what it shows.
 
-use cluster_proto::{Level, PushId, State, TerminalNo, rows::AudienceRow};
+use cluster_proto::{Feature, PushId, State, TerminalNo, rows::AudienceRow};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -30,7 +30,9 @@ impl Tables {
 
 /// Indexes a push by its collapse key, if it has one. Must be called when the push is dismissed for `terminals`.
 pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, terminals: &RoaringBitmap) {
-    let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.level() >= Level::V0_4) else { return };
+    let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.has(Feature::CollapseByRelease)) else {
+        return;
+    };
     if push.is_broad() {
         txn.put(keys::dismissed(app, key, BROAD, push.id), &());
     } else {
@@ -40,7 +42,9 @@ pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, terminals: &RoaringBitma
 
 /// Deletes the index rows of a purged push, and returns an upper bound on their number.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> u64 {
-    let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.level() >= Level::V0_4) else { return 0 };
+    let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.has(Feature::CollapseByRelease)) else {
+        return 0;
+    };
     let entries: Vec<TerminalNo> = match &push.row.audience {
         AudienceRow::Small(targets) => targets.iter().map(|target| TerminalNo(target.no)).collect(),
         AudienceRow::Broad(_) => vec![BROAD],

@@ -3,7 +3,7 @@
 //! Apply caches the counts. After a restart it recounts a short backlog from its rows. From level 9 the count of a long
 //! backlog is stored, because one entry may name thousands of terminals with full backlogs.
 
-use cluster_proto::{Level, TerminalNo};
+use cluster_proto::{Feature, TerminalNo};
 
 use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
 
@@ -35,7 +35,7 @@ pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
     debug_assert!(txn.memory.owed(no).is_some(), "the limit of the backlog was not checked");
     if let Some(count) = txn.memory.change_owed(no, 1)
         && count >= STORED_FROM
-        && txn.level() >= Level::V0_4
+        && txn.has(Feature::OwedCounts)
     {
         txn.store_owed_count(no, Some(count));
     }
@@ -46,7 +46,7 @@ pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
 pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let is_short = txn.memory.change_owed(no, -1).is_some_and(|count| count + 1 < STORED_FROM);
     if !is_short
-        && txn.level() >= Level::V0_4
+        && txn.has(Feature::OwedCounts)
         && let Some(count) = txn.stored_owed_count(no)?
     {
         txn.store_owed_count(no, (count > STORED_FROM).then(|| count - 1));

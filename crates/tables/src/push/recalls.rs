@@ -3,7 +3,7 @@
 //! terminals, are read together with the recalls.
 
 use cluster_proto::{
-    Level, PushId, TerminalNo, TerminalSet,
+    Feature, PushId, TerminalNo, TerminalSet,
     enough::DismissalRow,
     link::{PushMetadata, Recall},
     rows::Withdrawn,
@@ -143,7 +143,7 @@ pub(crate) fn is_recalled(tables: &impl Read, push: &PushSets) -> Result<bool, S
 
 /// Records a push's first recall.
 pub(super) fn record(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
-    if txn.level() >= Level::V0_3 && txn.get(&keys::recalled(push))?.is_none() {
+    if txn.has(Feature::Recalls) && txn.get(&keys::recalled(push))?.is_none() {
         txn.put(keys::recalled(push), &());
         txn.put(keys::recall(txn.head.commands, push), &());
     }

@@ -8,7 +8,7 @@
 //! continue.
 
 use cluster_proto::{
-    AppId, Level, PushId, State, TerminalNo,
+    AppId, Feature, PushId, State, TerminalNo,
     command::{OnLow, Pace, ReleasePlan, Stage},
     rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice},
 };
@@ -156,7 +156,7 @@ fn with_plan(txn: &Txn<'_>, app: AppId, push: PushId) -> Result<Result<PushSets,
     Ok(match PushSets::open(txn, push)?.filter(|sets| sets.row.app == app) {
         None => Err(Refusal::UnknownPush(push)),
         Some(sets) if sets.row.release.is_none() => Err(Refusal::NoRelease(push)),
-        Some(sets) if txn.level() >= Level::V0_3 => Ok(PushSets { part: Slice::All, ..sets }),
+        Some(sets) if txn.has(Feature::ReleaseControl) => Ok(PushSets { part: Slice::All, ..sets }),
         Some(sets) => Ok(sets),
     })
 }
@@ -195,7 +195,7 @@ pub(crate) fn release_if_immediate(
         return if is_online_only { deadlines::start(txn, &sets, Slice::All) } else { Ok(()) };
     }
     let localized = localized::row(txn, &sets)?;
-    let filter = match txn.level() >= Level::V0_4 {
+    let filter = match txn.has(Feature::DeferredWork) {
         true => AudienceFilter::of_new_push(txn, &sets)?,
         false => AudienceFilter::new(txn, &mut sets, resolve)?,
     };
@@ -365,7 +365,7 @@ pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), St
     {
         sets.set_phase(txn, ReleasePhase::Held);
         let has_start = sets.row.options.release.as_ref().is_some_and(|plan| plan.not_before_ms > 0);
-        if (has_start && txn.level() >= Level::V0_3) || local_time::of(txn, sets)?.is_some() {
+        if (has_start && txn.has(Feature::ReleaseControl)) || local_time::of(txn, sets)?.is_some() {
             txn.put(keys::release_held(sets.id), &());
         }
     }
@@ -391,7 +391,7 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, St
     let mut waves = localized::forget(txn, sets)?;
     for (wave, slice) in sets.waves(txn)?.iter() {
         txn.delete(keys::wave(*wave));
-        if txn.level() >= Level::V0_4 {
+        if txn.has(Feature::ReleaseRecords) {
             txn.delete(keys::wave_time(*wave));
         }
         if txn.agreed.has_wakes {
@@ -453,7 +453,9 @@ fn advance(
             let size = u64::from(per_second).max(size_min);
             advance_by(txn, sets, &writer, size, size * STEP_MS / u64::from(per_second.max(1)))?;
         }
-        Pace::Over(period_ms) if txn.level() >= Level::V0_3 => advance_over(txn, sets, &writer, period_ms)?,
+        Pace::Over(period_ms) if txn.has(Feature::ReleaseControl) => {
+            advance_over(txn, sets, &writer, period_ms)?
+        }
         Pace::Over(period_ms) => {
             let waves = (period_ms / STEP_MS).clamp(1, writer.steps_max());
             advance_by(txn, sets, &writer, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;

@@ -1,7 +1,7 @@
 //! The index of each app's scheduled pushes: those with a time, a pace or stages that are not fully released.
 
 use cluster_proto::{
-    Level, PushId,
+    Feature, PushId,
     command::ReleasePlan,
     rows::{PushRow, ReleasePhase},
 };
@@ -27,14 +27,14 @@ fn has_schedule(push: &PushRow) -> bool {
 
 /// Indexes a new push, if it is scheduled.
 pub(super) fn add(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
-    if txn.level() >= Level::V0_3 && is_scheduled(push) {
+    if txn.has(Feature::ReleaseControl) && is_scheduled(push) {
         txn.insert(keys::scheduled(push.app, id), &());
     }
 }
 
 /// Removes a push from the index if it is no longer scheduled. Called after the phase of its release has changed.
 pub(super) fn remove_if_over(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
-    if txn.level() >= Level::V0_3 && has_schedule(push) && !is_scheduled(push) {
+    if txn.has(Feature::ReleaseControl) && has_schedule(push) && !is_scheduled(push) {
         txn.delete(keys::scheduled(push.app, id));
     }
 }

@@ -1,7 +1,7 @@
 //! Indexes the spans of push ids in which each app has stored a push, so that a scan for an app with few pushes skips
 //! most pushes of a busy one. A row for each push would cost too much, and a busy app does not need the index.
 
-use cluster_proto::{AppId, Level, PushId};
+use cluster_proto::{AppId, Feature, PushId};
 
 use crate::storage::{
     db::{Read, Snapshot, read},
@@ -38,7 +38,7 @@ pub(super) fn first_indexed(tables: &impl Read) -> Result<PushId, StoreError> {
 #[inline]
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
     let span = (app, span_of(id));
-    if txn.level() < Level::V0_4 || txn.last_span.replace(span) == Some(span) {
+    if !txn.has(Feature::IndexByApp) || txn.last_span.replace(span) == Some(span) {
         return Ok(());
     }
     add_row(txn, app, id)

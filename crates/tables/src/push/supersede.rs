@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Level, PushId, State, TerminalNo, limits::SMALL_AUDIENCE_MAX, rows::ReleasePhase,
+    AppId, Feature, PushId, State, TerminalNo, limits::SMALL_AUDIENCE_MAX, rows::ReleasePhase,
 };
 use roaring::RoaringBitmap;
 
@@ -43,7 +43,7 @@ pub(super) fn start(
     let Some(Keyed { app, key }) = newer.keyed().filter(|_| txn.agreed.has_fallbacks) else { return Ok(()) };
     if !terminals.is_empty() {
         let from = keys::fallback_key(app, key, TerminalNo(0), PushId(0));
-        let place = if txn.level() >= Level::V0_4 { wave } else { newer.id };
+        let place = if txn.has(Feature::CollapseByRelease) { wave } else { newer.id };
         let search = Search { released_ms: txn.now_ms(), newer: place, from };
         search.run(txn, Some(newer), terminals, RELEASE_LIMIT)?;
     }
@@ -114,7 +114,7 @@ impl Search {
         for (older, entries) in found {
             let is_broad = entries.contains(BROAD.0);
             let mut replaced = if is_broad { terminals.clone() } else { entries };
-            if txn.level() >= Level::V0_4
+            if txn.has(Feature::CollapseByRelease)
                 && let Some(sets) = PushSets::open_whole(txn, older)?
             {
                 replaced -= self.released_later(txn, &sets, &replaced)?;

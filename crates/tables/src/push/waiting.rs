@@ -6,7 +6,7 @@
 //! stopped waiting.
 
 use cluster_proto::{
-    AppId, Audience, Level, PushId, Qos,
+    AppId, Audience, Feature, PushId, Qos,
     command::{AcceptPush, ReleasePlan},
     rows::{AudienceFilterRow, ReleasePhase},
     sign_in::WAITING_PER_USER_MAX,
@@ -141,14 +141,14 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreErro
 
 /// Returns whether a push that waited for the user is still in the release queue, because its release did not fit into
 /// the entry that gave the user a terminal. A newer push must then wait too, so that it neither overtakes that push nor
-/// fails to replace it. Always `false` below level 9.
+/// fails to replace it.
 fn has_unreleased(txn: &Txn<'_>, app: AppId, user: &str) -> Result<bool, StoreError> {
     for id in list(txn, app, user)?.into_iter().rev() {
         let release = PushSets::open(txn, id)?.filter(lacks_audience).and_then(|push| push.row.release);
         if let Some(release) = release.filter(|release| release.due_ms <= txn.now_ms())
             && txn.get(&keys::release_due(release.due_ms, id))?.is_some()
         {
-            return Ok(txn.level() >= Level::V0_4);
+            return Ok(txn.has(Feature::CollapseByRelease));
         }
     }
     Ok(false)

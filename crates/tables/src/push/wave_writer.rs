@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    Level, PushId, Qos, TerminalSet,
+    Feature, PushId, Qos, TerminalSet,
     rows::{AudienceRow, LocalizedRow, Slice, WaveRow},
 };
 use roaring::RoaringBitmap;
@@ -178,7 +178,7 @@ impl WaveWriter<'_> {
         let row = WaveRow { push: sets.id, slice };
         txn.insert(keys::wave(wave), &row);
         txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
-        if txn.level() >= Level::V0_4 && is_late(txn, sets, wave)? {
+        if txn.has(Feature::ReleaseRecords) && is_late(txn, sets, wave)? {
             txn.insert(keys::wave_time(wave), &txn.now_ms());
         }
         sets.owe_wave(txn, wave, row, &pending)?;

@@ -1,6 +1,6 @@
 //! Counts each app's pushes, sends and opens by day, from level 9.
 
-use cluster_proto::{AppId, AppReceipt, Level, State, totals::DayRow};
+use cluster_proto::{AppId, AppReceipt, Feature, State, totals::DayRow};
 
 use crate::{
     Tables, app,
@@ -47,7 +47,7 @@ pub(super) fn count(counts: &mut DayRow, kind: u8, note: &Note) {
 
 /// Adds the counts of one entry to those of the current day.
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, more: DayRow) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 || more == DayRow::default() {
+    if !txn.has(Feature::Totals) || more == DayRow::default() {
         return Ok(());
     }
     let today = (txn.true_ms() / DAY_MS) as u32;

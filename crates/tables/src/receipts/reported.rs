@@ -1,7 +1,7 @@
 //! Records application receipts, with which the application on a terminal reports that a push was displayed or opened.
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, TerminalNo,
+    AppId, AppReceipt, Feature, PushId, TerminalNo,
     link::{AppReceipts, PushName},
     receipts::ReceiptKind,
     rows::IdempotencyRow,
@@ -41,7 +41,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applie
         let Some(push) = named(txn, receipts.app, name)? else { continue };
         let push = PushSets::open(txn, push)?.filter(|push| push.row.app == receipts.app);
         let Some(mut push) = push else { continue };
-        if txn.level() >= Level::V0_4 && !push.is_released_to(txn, receipts.no)? {
+        if txn.has(Feature::ReleaseRecords) && !push.is_released_to(txn, receipts.no)? {
             continue;
         }
         let reported = push.report(txn, &terminal, receipts.what)?;

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     command::{OldSecret, Webhook},
     receipts::{Feed, StreamCursor},
     rows::{OldSecrets, SkippedItems, WebhookRow},
@@ -139,14 +139,14 @@ pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<Applie
     Ok(Applied::Done)
 }
 
-/// Adds a replaced secret to the old secrets. Below [`Level::V0_2`], a replaced secret is dropped at once.
+/// Adds a replaced secret to the old secrets. Without [`Feature::SecretRotation`], it is dropped at once.
 fn replace_secret(
     txn: &mut Txn<'_>,
     (app, feed): (AppId, Feed),
     old: Bytes,
     new: &Bytes,
 ) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_2 || old == *new {
+    if !txn.has(Feature::SecretRotation) || old == *new {
         return Ok(());
     }
     let now_ms = txn.now_ms();
@@ -160,7 +160,7 @@ fn replace_secret(
 }
 
 /// Deletes a webhook's old secrets if all of them have expired by `at_ms`. Deletes the row only if it exists, because
-/// any deletion changes the digest, and versions below [`Level::V0_2`] made no such deletion.
+/// any deletion changes the digest, and version 0.1.0 made no such deletion.
 pub(crate) fn forget_old_secrets(
     txn: &mut Txn<'_>,
     app: AppId,

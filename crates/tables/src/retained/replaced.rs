@@ -4,7 +4,7 @@
 //! copy is deleted with the last pin. An app's copies count towards no quota, but take at most `retained_bytes_max`.
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, Message, PushId, TerminalNo, link::RetainedMessage, rows::RetainedRow,
+    AppId, Feature, LeaderMs, Message, PushId, TerminalNo, link::RetainedMessage, rows::RetainedRow,
 };
 
 use crate::storage::{
@@ -28,10 +28,11 @@ impl Pin {
         keys::retained_pin(self.id, self.no, self.packet_id)
     }
 
-    /// Stores this delivery, so that its message is kept if it is replaced. Does nothing below level 9, or unless the
+    /// Stores this delivery, so that its message is kept if it is replaced. Does nothing unless the
     /// message is a retained one that is still stored.
     pub(crate) fn add(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
-        if !self.id.is_retained() || txn.level() < Level::V0_4 || txn.get(&self.key())?.is_some() {
+        if !self.id.is_retained() || !txn.has(Feature::RetainedRedelivery) || txn.get(&self.key())?.is_some()
+        {
             return Ok(());
         }
         if is_current(txn, self.id)? || txn.get(&keys::replaced(self.id))?.is_some() {
@@ -43,7 +44,8 @@ impl Pin {
     }
 
     pub(crate) fn remove(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
-        if !self.id.is_retained() || txn.level() < Level::V0_4 || txn.get(&self.key())?.is_none() {
+        if !self.id.is_retained() || !txn.has(Feature::RetainedRedelivery) || txn.get(&self.key())?.is_none()
+        {
             return Ok(());
         }
         txn.delete(self.key());
@@ -81,7 +83,7 @@ fn is_current(tables: &impl Read, id: PushId) -> Result<bool, StoreError> {
 /// Copies a topic's retained message before it is replaced or removed, if an unfinished delivery refers to it and the
 /// app's copies stay within `retained_bytes_max`.
 pub(super) fn keep(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 || txn.get(&keys::retained_pins(row.id))?.is_none() {
+    if !txn.has(Feature::RetainedRedelivery) || txn.get(&keys::retained_pins(row.id))?.is_none() {
         return Ok(());
     }
     let bytes = txn.read::<u64>(&keys::replaced_bytes(app))?.unwrap_or(0) + row.size;

@@ -1,6 +1,6 @@
 //! Builds the `Applied::Session` results of commands that open or change a session.
 
-use cluster_proto::{Level, TerminalNo, limits::SUBSCRIPTIONS_PER_PAGE, rows::SessionRow};
+use cluster_proto::{Feature, TerminalNo, limits::SUBSCRIPTIONS_PER_PAGE, rows::SessionRow};
 
 use super::exchanges;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 
 /// The result of a CONNECT that resumes a session, with the session's state.
 pub(super) fn opened(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<Applied, StoreError> {
-    let listed_max = if txn.level() >= Level::V0_4 { SUBSCRIPTIONS_PER_PAGE } else { usize::MAX };
+    let listed_max = if txn.has(Feature::DeferredWork) { SUBSCRIPTIONS_PER_PAGE } else { usize::MAX };
     Ok(Applied::Session {
         no: Some(no),
         session: Some(row.session),

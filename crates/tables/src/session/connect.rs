@@ -4,7 +4,7 @@
 //! CONNECT does not replace a connection that has a will until that connection's end is logged.
 
 use cluster_proto::{
-    Level, TerminalNo,
+    Feature, TerminalNo,
     command::{Holder, OpenSession},
     link::{Unacknowledged, WillFate},
     login::OwnRules,
@@ -27,7 +27,8 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
     };
     match found {
         ExistingSession { row: Some(row), .. }
-            if txn.level() >= Level::V0_4 && session::holds_earlier_will(txn, &row, &open.holder)? =>
+            if txn.has(Feature::OrderedSessionEnd)
+                && session::holds_earlier_will(txn, &row, &open.holder)? =>
         {
             Ok(Applied::Unfinished)
         }
@@ -68,7 +69,7 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
 /// leader removes an expired session only at its next tick or later.
 fn resumes(txn: &Txn<'_>, open: &OpenSession, row: &SessionRow) -> bool {
     let has_expired =
-        txn.level() >= Level::V0_4 && row.ends_at_ms().is_some_and(|at_ms| at_ms <= txn.now_ms());
+        txn.has(Feature::OrderedSessionEnd) && row.ends_at_ms().is_some_and(|at_ms| at_ms <= txn.now_ms());
     !open.clean_start && row.expiry_s > 0 && !has_expired
 }
 
@@ -106,9 +107,9 @@ fn go_on(
     }
     let mut opened = answers::opened(txn, no, &row)?;
     if let Applied::Session { subscriptions, outbound, inbound, .. } = &mut opened
-        && txn.level() >= Level::V0_3
+        && txn.has(Feature::BoundedSessionEnd)
     {
-        if !is_own && txn.level() >= Level::V0_4 {
+        if !is_own && txn.has(Feature::RetainedRedelivery) {
             exchanges::resume_retained(txn, no, outbound)?;
         }
         txn.budget

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, Level, SessionId, State, TerminalNo, TerminalSet,
+    AppId, DropReason, Feature, SessionId, State, TerminalNo, TerminalSet,
     rows::{Cause, QueueId, SessionRow, TerminalRow, Work},
 };
 
@@ -49,14 +49,14 @@ pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Ap
     let limit = (limit as usize).min(txn.budget.items(ROWS_PER_SESSION));
     let due = timers::in_turns(txn, Queue::Session, apps, limit)?;
     let mut due: Vec<_> = due.iter().filter_map(|key| keys::no_of(key)).collect();
-    if (Level::V0_2..Level::V0_4).contains(&txn.level()) {
+    if txn.has(Feature::BoundedRemoval) && !txn.has(Feature::DeferredWork) {
         due.truncate(room::endable(txn, &due)?);
     }
-    if txn.level() < Level::V0_3 {
+    if !txn.has(Feature::BoundedSessionEnd) {
         return end(txn, &due).map(|()| Applied::Done);
     }
     let mut rows = 0;
-    for part in due.chunks(EXPIRED_TOGETHER[usize::from(txn.level() >= Level::V0_4)]) {
+    for part in due.chunks(EXPIRED_TOGETHER[usize::from(txn.has(Feature::DeferredWork))]) {
         txn.budget.charge(part.len() * ROWS_PER_SESSION);
         let wills = end_without_wills(txn, part, Ended::default())?;
         rows += wills::publish(txn, wills)?;
@@ -80,7 +80,7 @@ pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<()
 
 /// Returns whether a session has too many subscriptions and exchanges for [`end_at_once`].
 pub(super) fn needs_steps(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
-    Ok(txn.level() >= Level::V0_4 && Parts::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
+    Ok(txn.has(Feature::DeferredWork) && Parts::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
 }
 
 /// Ends a session and removes all its rows in this entry, whatever the budget, for a command that cannot be repeated.
@@ -179,8 +179,9 @@ fn end_one(
     }
     let was_open =
         if is_remnant(&row) { row.present } else { ended.is_forced && row.detached_at_ms.is_none() };
-    let is_open =
-        was_open && txn.level() >= Level::V0_4 && !connected::among(txn, &TerminalSet::one(no))?.is_empty();
+    let is_open = was_open
+        && txn.has(Feature::ExactOutcomes)
+        && !connected::among(txn, &TerminalSet::one(no))?.is_empty();
     if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
@@ -239,7 +240,7 @@ pub(super) fn retire(
     open: &TerminalSet,
 ) -> Result<(), StoreError> {
     let all: TerminalSet = ended.iter().map(|(_, no)| *no).collect();
-    if txn.level() >= Level::V0_4 {
+    if txn.has(Feature::DeferredWork) {
         let mut by_app = BTreeMap::<AppId, TerminalSet>::new();
         for (app, no) in ended {
             by_app.entry(*app).or_default().insert(*no);

@@ -19,7 +19,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    DropReason, LeaderMs, Level, PushId, State, TerminalNo,
+    DropReason, Feature, LeaderMs, PushId, State, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
     rows::{InboundRow, OutboundRow, SessionRow, Withdrawn},
 };
@@ -83,7 +83,7 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
             }
             // A logout that removed the push from the terminal may have been applied before this step. Check that now,
             // because `is_recalled` cannot detect it once the push expires.
-            let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
+            let is_taken = txn.has(Feature::SignIns) && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { begun };
             if let Some(row) = &before {
                 delete(txn, step.no, step.packet_id, row)?;
@@ -117,7 +117,7 @@ fn settle_late_begin(
 ) -> Result<(), StoreError> {
     let Step::Begin { push, target } = step.step else { return Ok(()) };
     let exchange = |it: &ExchangeStep| (it.no, it.bind_no, it.packet_id);
-    if txn.level() >= Level::V0_4
+    if txn.has(Feature::ShareExchanges)
         && target != step.no
         && !push.is_retained()
         && session::has_ended(txn, step.no)?
@@ -263,8 +263,8 @@ pub(crate) fn end_taken(
         }
         let Some(sets) = PushSets::open(txn, push)? else { continue };
         let ends = match taken.iter().any(|(push, _)| *push == sets.id) {
-            true => txn.level() >= Level::V0_3 || !is_recalled(txn, &sets, target)?,
-            false => txn.level() >= Level::V0_4 && !sets.is_pending(txn, no)?,
+            true => txn.has(Feature::SignIns) || !is_recalled(txn, &sets, target)?,
+            false => txn.has(Feature::UserRecords) && !sets.is_pending(txn, no)?,
         };
         if ends {
             put(txn, no, packet_id, push, target, OutboundStage::Received)?;
@@ -498,11 +498,11 @@ pub(super) fn remove(
             txn.delete(key);
             continue;
         };
-        if txn.level() >= Level::V0_4 && row.target == no && is_handed_out(&row) {
+        if txn.has(Feature::ExactOutcomes) && row.target == no && is_handed_out(&row) {
             abandon::handed_out(txn, row.push, no, is_deleted)?;
         }
         delete(txn, no, packet_id_of(&key)?, &row)?;
-        if txn.level() >= Level::V0_3 && row.target != no && row.stage == OutboundStage::Begun {
+        if txn.has(Feature::ShareAssignments) && row.target != no && row.stage == OutboundStage::Begun {
             abandon::begun_for_share(txn, row.push, row.target)?;
         }
     }

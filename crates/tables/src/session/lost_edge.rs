@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Incarnation, Level, NodeId, TerminalSet,
+    AppId, Feature, Incarnation, NodeId, TerminalSet,
     rows::{DeadEdge, QueueId, SessionRow, TerminalRow, Work},
 };
 
@@ -38,10 +38,10 @@ const ROWS_PER_DETACHED: usize = 6;
 /// The cost in rows of finding the app of a session.
 const ROWS_PER_DIVIDED: usize = 2;
 
-/// Detaches or ends the sessions of an edge's dead incarnations up to `upto`. From level 9, defers what exceeds the
+/// Detaches or ends the sessions of an edge's dead incarnations up to `upto`. Defers what exceeds the
 /// entry's budget.
 pub(crate) fn begin(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::DeferredWork) {
         return at_once(txn, edge, upto);
     }
     let dead = DeadEdge { edge, upto, at_ms: txn.now_ms() };
@@ -136,7 +136,7 @@ fn at_once(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), Sto
             None => txn.delete(key),
         }
     }
-    if txn.level() >= Level::V0_3 {
+    if txn.has(Feature::BoundedSessionEnd) {
         for no in ending.split_off(room::endable(txn, &ending)?) {
             if let Some(mut row) = txn.read::<SessionRow>(&keys::session(no))? {
                 session::detach(txn, no, &mut row, 0)?;

@@ -2,7 +2,7 @@
 //! with them.
 
 use cluster_proto::{
-    Level, TerminalNo,
+    Feature, TerminalNo,
     link::{Origin, RetainedLeft, RetainedRest},
 };
 
@@ -41,7 +41,7 @@ pub(crate) fn record(
 }
 
 pub(super) fn clear(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
-    if txn.level() >= Level::V0_3 && txn.get(&keys::retained_left(no))?.is_some() {
+    if txn.has(Feature::RetainedResume) && txn.get(&keys::retained_left(no))?.is_some() {
         txn.delete(keys::retained_left(no));
     }
     Ok(())

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{Level, TerminalNo};
+use cluster_proto::{Feature, TerminalNo};
 
 use crate::storage::{
     db::Read as _,
@@ -33,7 +33,7 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
 /// Like [`removable`], for sessions that end. From level 8 their backlogs and exchanges count too, because settling one
 /// push may rewrite a whole bundle.
 pub(super) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    if txn.level() < Level::V0_3 {
+    if !txn.has(Feature::BoundedSessionEnd) {
         return with_room(txn, nos, |no| ([keys::subscriptions(no)], 0));
     }
     with_room(txn, nos, |no| {

@@ -5,7 +5,7 @@
 //! logged.
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, Will,
+    AppId, Feature, TerminalId, TerminalNo, Will,
     command::Holder,
     login::OwnRules,
     rows::{SessionRow, WillState},
@@ -31,7 +31,7 @@ pub(crate) struct Ended {
 pub(crate) fn end(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<Ended, StoreError> {
     let Some(no) = numbers::find(txn, app, id)? else { return Ok(Ended::default()) };
     let Some(row) = txn.read::<SessionRow>(&keys::session(no))? else { return Ok(Ended::default()) };
-    if txn.level() < Level::V0_4 || row.detached_at_ms.is_some() {
+    if !txn.has(Feature::LiveRegistration) || row.detached_at_ms.is_some() {
         return ending::end(txn, &[no]).map(|()| Ended { former: Some(no), will: None });
     }
     let mut ended = Ended { former: Some(no), will: None };

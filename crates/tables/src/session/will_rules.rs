@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, Will,
+    AppId, Feature, TerminalId, TerminalNo, Will,
     login::{LoginCounts, Logins, OwnRules, UserRow},
     rows::TerminalRow,
 };
@@ -25,7 +25,7 @@ pub(super) fn set(txn: &mut Txn<'_>, no: TerminalNo, own_rules: &OwnRules) {
 }
 
 pub(super) fn remove(txn: &mut Txn<'_>, no: TerminalNo) {
-    if txn.level() >= Level::V0_3 {
+    if txn.has(Feature::WillRules) {
         txn.delete(keys::will_rules(no));
     }
 }

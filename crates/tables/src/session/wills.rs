@@ -15,7 +15,7 @@
 //! publish it.
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, Will,
+    AppId, Feature, TerminalId, TerminalNo, Will,
     command::PushOptions,
     link::{Origin, WillRenewal},
     login::WillRight,
@@ -51,7 +51,7 @@ pub(super) fn set(
     discard(txn, no, session)?;
     if let Some(will) = will {
         let mut will = will.clone();
-        if txn.level() >= Level::V0_2 && session.expiry_s > 0 {
+        if txn.has(Feature::WillOwners) && session.expiry_s > 0 {
             // No Local needs the publisher's number, and the edge does not know it if it is temporary.
             will.message.publisher = Some(no);
         }
@@ -166,7 +166,7 @@ pub(crate) fn publish_due(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Resu
         let will = take(txn, no, &mut session)?;
         txn.put(keys::session(no), &session);
         rows += publish(txn, will)?;
-        if (rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3) || txn.budget.is_spent() {
+        if (rows >= ROWS_PER_STEP_MAX && txn.has(Feature::BoundedSessionEnd)) || txn.budget.is_spent() {
             break;
         }
     }

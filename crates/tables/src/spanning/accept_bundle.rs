@@ -4,7 +4,7 @@
 //! pushes to a few terminals share a hint.
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, PushHead, PushKind, Qos, TerminalSet,
+    AppId, Feature, LeaderMs, PushHead, PushKind, Qos, TerminalSet,
     bundle::Bundle,
     campaign::PushLabels,
     command::{AcceptBundle, AcceptOption, AcceptPush, BundleOptions, BundledPush},
@@ -235,7 +235,7 @@ impl Accepting<'_> {
         let is_acknowledged = message.qos != Qos::AtMostOnce;
         let may_be_direct = is_acknowledged
             && len <= direct_targets_max(kind)
-            && txn.level() >= Level::V0_3
+            && txn.has(Feature::Bundles)
             && (kind == PushKind::Topic
                 || !opt_out::stops_any(txn, content.app, has_opt_outs, category, &audience.any)?);
         let id = if may_be_direct

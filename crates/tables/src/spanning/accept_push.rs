@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, DropReason, PushKind, Qos, State, TerminalId, TerminalNo,
+    AppId, DropReason, Feature, PushKind, Qos, State, TerminalId, TerminalNo,
     command::{AcceptOption, AcceptPush, IdempotencyKey, Pace},
     event::What,
     link::{Inbound, Origin},
@@ -125,7 +125,7 @@ pub(crate) fn accept_with(
         .as_ref()
         .is_some_and(|plan| matches!(plan.pace, Pace::Stages { .. } | Pace::StagesOfReached { .. }));
     let is_localized = is_template
-        || (has_stages && category.is_some() && txn.level() >= cluster_proto::Level::V0_4)
+        || (has_stages && category.is_some() && txn.has(Feature::SendingRules))
         || !(texts.is_empty() && variants.is_empty() && local_time.is_none())
         || !rules::caps(txn, app, category.as_deref())?.is_empty();
     let localized = is_localized.then(|| Localized::new(texts, variants, local_time, push.ttl_ms));

@@ -1,7 +1,7 @@
 //! Records a successful login: the terminal's owner, its registration and its attributes.
 
 use cluster_proto::{
-    Level, TerminalNo,
+    Feature, TerminalNo,
     command::NewTerminal,
     limits::TAGS_MAX,
     owner::{Login, Registration},
@@ -58,7 +58,7 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     let ends_sign_in = alias != row.attributes.alias
         && row.attributes.alias.is_some()
         && txn.read::<SignInRow>(&keys::sign_in(no))?.is_some();
-    if alias != row.attributes.alias && txn.level() >= Level::V0_4 {
+    if alias != row.attributes.alias && txn.has(Feature::DeferredWork) {
         log_out::personal(txn, login.app, no)?;
     } else if alias != row.attributes.alias {
         let young = txn.young_owed(no).into_iter().map(|(push, _)| push).collect();

@@ -2,7 +2,7 @@
 //! them.
 
 use cluster_proto::{
-    DropReason, Level, PushId, State, TerminalId, TerminalNo,
+    DropReason, Feature, PushId, State, TerminalId, TerminalNo,
     bridge::{BridgeRecord, BridgeReport, Bridges, Loss},
     rows::Withdrawn,
 };
@@ -38,7 +38,9 @@ pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     let may_be_lost = |kind| {
         State::from_code(kind).filter(|it| matches!(it, State::Sent | State::Expired | State::Dropped(_)))
     };
-    if txn.level() < Level::V0_3 || !txn.noted.gains().any(|((.., kind), _)| may_be_lost(kind).is_some()) {
+    if !txn.has(Feature::BridgeRecords)
+        || !txn.noted.gains().any(|((.., kind), _)| may_be_lost(kind).is_some())
+    {
         return Ok(());
     }
     let Bridges(all) = txn.read(&keys::bridges())?.unwrap_or_default();
@@ -68,8 +70,8 @@ fn loss(txn: &Txn<'_>, push: PushId, no: TerminalNo, state: State) -> Result<Opt
         State::Sent => match PushSets::open_whole(txn, push)? {
             Some(push) if push.row.withdrawn == Some(Withdrawn::Expired) => Some(Loss::Expired),
             Some(push) if push.row.withdrawn.is_none() && push.row.replaced_by.is_none() => {
-                let is_unacknowledged =
-                    txn.level() >= Level::V0_4 && !written::among(txn, &push, &[no.0].into())?.is_empty();
+                let is_unacknowledged = txn.has(Feature::ExactOutcomes)
+                    && !written::among(txn, &push, &[no.0].into())?.is_empty();
                 is_unacknowledged.then_some(Loss::Offline)
             }
             _ => None,

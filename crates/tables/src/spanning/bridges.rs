@@ -2,7 +2,7 @@
 //! broker.
 
 use cluster_proto::{
-    AppId, Level, Qos, TerminalId,
+    AppId, Feature, Qos, TerminalId,
     bridge::{
         BRIDGES_MAX, Bridge, BridgeRecord, Bridges, Protocol, Remote, SESSION_EXPIRY_S, TERMINAL_PREFIX,
     },
@@ -108,7 +108,7 @@ pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError
 }
 
 fn forget_record(txn: &mut Txn<'_>, bridge: &Bridge) {
-    if txn.level() >= Level::V0_3 {
+    if txn.has(Feature::BridgeRecords) {
         txn.delete(keys::bridge_record(&bridge.terminal));
     }
 }

@@ -1,7 +1,7 @@
 //! Adds the counts of a purged push to the totals of its campaign. A new campaign removes expired totals.
 
 use cluster_proto::{
-    AppId, Level, PushId,
+    AppId, Feature, PushId,
     campaign::{PushLabel, PushLabels},
     totals::{CAMPAIGN_KEY, TotalsRow},
 };
@@ -28,7 +28,7 @@ const REMOVED_MAX: usize = 2;
 /// is removed.
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId, labels: &[PushLabel]) -> Result<(), StoreError> {
     let Some(label) = labels.iter().find(|label| label.key == CAMPAIGN_KEY) else { return Ok(()) };
-    if txn.level() < Level::V0_4 || !app::exists(txn, app)? || retention_ms(txn, app)? == 0 {
+    if !txn.has(Feature::Totals) || !app::exists(txn, app)? || retention_ms(txn, app)? == 0 {
         return Ok(());
     }
     let Some(push) = PushSets::open_whole(txn, id)? else { return Ok(()) };

@@ -2,7 +2,7 @@
 //!
 //! Back-ends, edges and tokens may still hold such ids, and would mistake a new push, app or terminal for the lost one.
 
-use cluster_proto::{Level, TerminalNo, restoration::Gap, rows::Head};
+use cluster_proto::{Feature, TerminalNo, restoration::Gap, rows::Head};
 use fabric_core::era::Era;
 
 use crate::{
@@ -36,7 +36,7 @@ pub struct LostPeriod {
 /// restarts their deadlines, and records the gap for the readers of events and receipts.
 pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<(), StoreError> {
     let era = Era::of(position.term);
-    if era <= Era::of(txn.head.term) || txn.level() < Level::V0_3 {
+    if era <= Era::of(txn.head.term) || !txn.has(Feature::Restoration) {
         return Ok(());
     }
     let from_ms = txn.true_ms();

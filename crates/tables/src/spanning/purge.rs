@@ -2,7 +2,7 @@
 //! frees the temporary numbers that waited for them.
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, PushKind,
+    AppId, AppReceipt, Feature, PushId, PushKind,
     rows::{AudienceRow, Sender, Slot},
 };
 
@@ -51,7 +51,7 @@ pub(crate) fn pushes(
     remove_due(txn, sender, settled_before_ms, limit as usize)?;
     find_oldest(txn)?;
     recalls::forget_purged(txn)?;
-    let limit = if txn.level() >= Level::V0_3 { limit.min(PURGED_PER_STEP_MAX) } else { limit };
+    let limit = if txn.has(Feature::BoundedPurge) { limit.min(PURGED_PER_STEP_MAX) } else { limit };
     numbers::give_back_purged(txn, limit as usize)?;
     Ok(Applied::Done)
 }
@@ -86,7 +86,7 @@ fn remove_due(
                 step.items += 1;
             }
             if (step.pushes >= limit || step.items >= PURGED_PER_STEP_MAX as usize)
-                && txn.level() >= Level::V0_3
+                && txn.has(Feature::BoundedPurge)
             {
                 return Ok(());
             }
@@ -115,7 +115,7 @@ impl Step {
         id: PushId,
         settled_before_ms: u64,
     ) -> Result<bool, StoreError> {
-        if self.rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3 {
+        if self.rows >= ROWS_PER_STEP_MAX && txn.has(Feature::BoundedPurge) {
             return Ok(false);
         }
         match txn.find_push(id)? {
@@ -243,7 +243,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     if let Some(at_ms) = row.settled_at_ms {
         txn.delete(keys::retention(sender, at_ms, id));
     }
-    if sender == Sender::BackEnd && txn.level() >= Level::V0_3 {
+    if sender == Sender::BackEnd && txn.has(Feature::Provenance) {
         txn.delete(keys::provenance(id));
     }
     txn.delete(keys::payload(id));

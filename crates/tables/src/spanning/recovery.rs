@@ -5,7 +5,7 @@
 //! records the gap in the data, and sets which traffic starts paused.
 
 use cluster_proto::{
-    Incarnation, Level, NodeId, PushId,
+    Feature, Incarnation, NodeId, PushId,
     access::AccessChange,
     audit::Act,
     credential::SigningKey,
@@ -173,11 +173,11 @@ fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<
 /// Holds the unfinished fallbacks, if there are any. Older program versions would post them anyway, so this raises the
 /// cluster to level 9 at once. Holds nothing if the operator keeps a lower level or wants overdue pushes sent.
 fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
-    let stays_below = new.plan.holds_level && txn.level() < Level::V0_4;
+    let stays_below = new.plan.holds_level && !txn.has(Feature::FallbackControl);
     if new.plan.sends_overdue || stays_below || !held::is_needed(txn)? {
         return Ok(());
     }
-    super::raise::raise(txn, Level::V0_4, new.settings)?;
+    super::raise::raise(txn, Feature::FallbackControl.level(), new.settings)?;
     txn.budget = Budget::UNLIMITED;
     held::begin(txn)?;
     steps::run(txn).map(drop)
@@ -187,7 +187,7 @@ fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
 /// report. Must run before their sessions end, which settles pushes, and after the deferred work of sessions that ended
 /// earlier.
 fn record_lost_connections(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::ExactOutcomes) {
         return Ok(());
     }
     let mut lost = connected::all(txn)?;
@@ -210,7 +210,7 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
         false => (txn.agreed.origin.unwrap_or(before), ClusterId(first_free)),
     };
     // Raising the level keeps out older program versions, which would ignore that a successor's traffic is paused.
-    super::raise::raise(txn, Level::V0_3, new.settings)?;
+    super::raise::raise(txn, Feature::Restoration.level(), new.settings)?;
     txn.put(keys::origin(), &origin);
     txn.put(keys::cluster_id(), &id);
     (txn.agreed.origin, txn.agreed.id) = (Some(origin), Some(id));

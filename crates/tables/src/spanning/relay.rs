@@ -1,6 +1,6 @@
 //! Relays a QoS 0 message through the log, so that it is ordered with pushes and retained messages.
 
-use cluster_proto::{Level, Message, TerminalId};
+use cluster_proto::{Feature, Message, TerminalId};
 
 use crate::{
     Applied, Effect, Refusal, app,
@@ -24,7 +24,7 @@ pub(crate) fn relay(
     }
     let is_refused =
         message.retain && (is_over_rate || retained::keep(txn, &message, ttl_ms, Live::Relay, 0)?.is_err());
-    if is_refused && txn.level() >= Level::V0_4 {
+    if is_refused && txn.has(Feature::LoggedRefusals) {
         // A later subscriber must not get the value that this message has replaced (MQTT 3.1.1, [MQTT-3.3.1-7]).
         let removal = Message { payload: Default::default(), ..message.clone() };
         _ = retained::keep(txn, &removal, None, Live::Relay, 0)?;

@@ -9,7 +9,7 @@
 //! numbers are freed after the pushes are removed, when no push can name them.
 
 use cluster_proto::{
-    AppId, DropReason, Level, PushId, State, TerminalNo,
+    AppId, DropReason, Feature, Level, PushId, State, TerminalNo,
     receipts::Feed,
     rows::{AppRow, QueueId, Removal, TerminalRow},
 };
@@ -67,12 +67,12 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
         nos.push(TerminalNo::decode(key, bytes)?);
         Ok(nos.len() < limit)
     })?;
-    let now = if txn.level() < Level::V0_4 { room::removable(txn, &nos)? } else { nos.len() };
+    let now = if txn.has(Feature::DeferredWork) { nos.len() } else { room::removable(txn, &nos)? };
     let mut is_last = nos.len() < limit && now == nos.len();
     nos.truncate(now);
     let (mut registered, temporary): (Vec<_>, Vec<_>) =
         nos.iter().copied().partition(|no| no.is_registered());
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::DeferredWork) {
         terminals::clear_at_once(txn, &registered)?;
     } else {
         let cleared = terminals::clear(txn, app, &registered)?;
@@ -112,7 +112,7 @@ fn next_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Re
             work += 1;
             if row.app == app {
                 found.push((last, row.settled_at_ms));
-                if txn.level() >= Level::V0_2 {
+                if txn.has(Feature::BoundedRemoval) {
                     // Approximates the rows of a small push, or the blocks of a broad one.
                     work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
                 }
@@ -211,6 +211,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
 
 fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
     txn.memory.filter_costs.forget(app);
+    // Each block deletes the rows that one level added.
     if txn.level() >= Level::V0_2 {
         txn.delete(keys::subscription_quota(app));
         txn.delete(keys::opt_out_count(app));

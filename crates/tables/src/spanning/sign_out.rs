@@ -1,7 +1,7 @@
 //! Removes what a user leaves behind on a terminal, in the command that ends their alias.
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, TerminalSet,
+    AppId, Feature, TerminalId, TerminalNo, TerminalSet,
     rows::{Cause, TerminalRow},
     sign_in::SignInRow,
 };
@@ -23,7 +23,7 @@ pub(super) fn end_deliveries(
     everything: bool,
 ) -> Result<u64, StoreError> {
     // The pushes come first, because a session records which of them were handed out.
-    if txn.level() >= Level::V0_4 {
+    if txn.has(Feature::DeferredWork) {
         let taken = cut_off_pushes(txn, app, nos, everything)?;
         ending::end_in_silence(txn, nos)?;
         return Ok(taken);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet, command::NewTerminal, rows::Cause,
+    AppId, DropReason, Feature, State, TerminalId, TerminalNo, TerminalSet, command::NewTerminal, rows::Cause,
 };
 use roaring::RoaringBitmap;
 
@@ -34,7 +34,7 @@ pub(crate) fn register(
             Some(no) => registry::update(txn, no, terminal)?,
             None => {
                 let ended = temporary::end(txn, app, &terminal.id)?;
-                if let Some(former) = ended.former.filter(|_| txn.level() >= Level::V0_4) {
+                if let Some(former) = ended.former.filter(|_| txn.has(Feature::LiveRegistration)) {
                     // The leader finds the connection that it must close by this number.
                     numbers::delay_reuse(txn, app, &terminal.id, former)?;
                 }
@@ -47,7 +47,7 @@ pub(crate) fn register(
         };
         nos.push(no);
     }
-    if !registered.is_empty() && txn.level() >= Level::V0_4 {
+    if !registered.is_empty() && txn.has(Feature::LiveRegistration) {
         txn.effects.push(Effect::Registered(app, registered));
     }
     Ok(Applied::Registered { nos, new: registry::admit(txn, app, new)? })
@@ -80,7 +80,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
     }
     for (no, id) in &deleted {
         txn.put(keys::revoked(app, id), &issued_until);
-        if txn.level() >= Level::V0_2 {
+        if txn.has(Feature::FormerNumbers) {
             txn.put(keys::former_no(app, id), no);
         }
     }
@@ -94,7 +94,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
 /// Ends the sessions and drops the pending pushes of registered terminals that are about to be removed. Handles as many
 /// as this entry has room for, from the start of `nos`, and returns that number.
 pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::DeferredWork) {
         let now = &nos[..room::removable(txn, nos)?];
         return clear_at_once(txn, now).map(|()| now.len());
     }
@@ -130,7 +130,7 @@ pub(crate) fn revoke(
                 wake_address::forget(txn, app, no)?;
                 sign_ins::revoked(txn, no)?;
             }
-            if txn.level() >= Level::V0_2 {
+            if txn.has(Feature::WillOwners) {
                 wills::discard_of_revoked(txn, app, id)?;
             }
         }

@@ -1,6 +1,6 @@
 //! Sets the offset between log time and true time, and adjusts the schedules of pushes to it in bounded steps.
 
-use cluster_proto::{Level, PushId, rows::TimeRow};
+use cluster_proto::{Feature, PushId, rows::TimeRow};
 
 use crate::{
     Applied,
@@ -9,7 +9,7 @@ use crate::{
 };
 
 pub(crate) fn set(txn: &mut Txn<'_>, ahead_ms: i64, limit: u32) -> Result<Applied, StoreError> {
-    debug_assert!(txn.level() >= Level::V0_2, "no leader proposes this command below level 7");
+    debug_assert!(txn.has(Feature::LogTime), "no leader proposes this command below level 7");
     let before = txn.agreed.time;
     let from = if ahead_ms == before.ahead_ms { before.next } else { Some((0, PushId(0))) };
     if let Some(from) = from {

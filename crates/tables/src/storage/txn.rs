@@ -19,7 +19,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, State, TerminalNo, TerminalSet,
+    AppId, AppReceipt, Feature, Level, PushId, State, TerminalNo, TerminalSet,
     rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, encode_set},
     settings::ClusterSettings,
 };
@@ -183,10 +183,15 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Returns the cluster's level. Every change in apply's behaviour must be guarded by it, so that tables at a lower
-    /// level are treated exactly as the older version treats them.
+    /// Returns the cluster's level.
     pub(crate) fn level(&self) -> Level {
         self.agreed.level
+    }
+
+    /// Returns whether the cluster's level has this feature. Every change in apply's behaviour must be guarded by one, so
+    /// that tables at a lower level are treated exactly as the older version treats them.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.agreed.level.has(feature)
     }
 
     /// Returns the cluster settings.

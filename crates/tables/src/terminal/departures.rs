@@ -1,7 +1,7 @@
 //! Remembers for a few minutes which terminals a user has left, so that a push whose audience was resolved on an
 //! earlier snapshot does not reach their next users.
 
-use cluster_proto::{AppId, Level, TerminalSet};
+use cluster_proto::{AppId, Feature, TerminalSet};
 use roaring::RoaringBitmap;
 
 use crate::storage::{
@@ -30,7 +30,7 @@ pub(crate) fn record(
     terminals: &TerminalSet,
     is_sign_out: bool,
 ) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::ResolvedAudiences) {
         return Ok(());
     }
     // The head still has the index of the previous entry.

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Level, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Feature, PushId, TerminalId, TerminalNo, TerminalSet,
     audience::OptOut,
     rows::{QueueId, TerminalRow, Work},
 };
@@ -271,7 +271,7 @@ pub(crate) fn set_for_category(
             concerned |= named(txn, app, name)?;
         }
     }
-    if is_out && txn.level() >= Level::V0_4 {
+    if is_out && txn.has(Feature::PromptOptOuts) {
         notify_leader(txn, app, &concerned);
         for (block, part) in by_block(&concerned) {
             *txn.set_mut(keys::out_of_category(app, category, block))? |= part;
@@ -282,7 +282,7 @@ pub(crate) fn set_for_category(
 }
 
 fn notify_leader(txn: &mut Txn<'_>, app: AppId, opted_out: &RoaringBitmap) {
-    if !opted_out.is_empty() && txn.level() >= Level::V0_4 {
+    if !opted_out.is_empty() && txn.has(Feature::PromptOptOuts) {
         txn.effects.push(Effect::OptedOut(app, opted_out.clone().into()));
     }
 }
@@ -290,7 +290,7 @@ fn notify_leader(txn: &mut Txn<'_>, app: AppId, opted_out: &RoaringBitmap) {
 /// Tells the leader that a terminal's new alias has opted it out. Unlike [`notify_leader`], extends the previous hint
 /// if it can, so that the terminals of one command share one.
 pub(super) fn notify_leader_of(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) {
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::PromptOptOuts) {
         return;
     }
     match txn.effects.iter_mut().rfind(|effect| !matches!(effect, Effect::AttributesChanged(_))) {
@@ -335,7 +335,7 @@ pub(crate) fn index_step(
             Some(category) => {
                 let categories = categories::index(txn, app, no, &entries(names))?;
                 // The terminal may have lost its alias between the opt-out and this step.
-                if !categories.contains(category) && txn.level() >= Level::V0_4 {
+                if !categories.contains(category) && txn.has(Feature::PromptOptOuts) {
                     txn.set_mut(keys::out_of_category(app, category, no.block()))?.remove(no.0);
                 }
             }

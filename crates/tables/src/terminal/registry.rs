@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, TerminalSet,
+    AppId, Feature, TerminalId, TerminalNo, TerminalSet,
     command::{AttributeChange, NewTerminal, ValueChange},
     limits::TAGS_MAX,
     rows::{AppRow, Attributes, TerminalRow},
@@ -293,14 +293,14 @@ pub(crate) fn remove(
         txn.delete(keys::terminal_id(app, &row.id));
         txn.memory.numbers.forget(&row.id);
         txn.delete(keys::terminal(*no));
-        if txn.level() >= Level::V0_3 {
+        if txn.has(Feature::Owners) {
             txn.delete(keys::owner(app, &row.id));
             txn.delete(keys::last_connection(*no));
             super::profile::forget(txn, app, *no)?;
             txn.delete(keys::logged_out_at(*no));
             txn.delete(keys::sign_in(*no));
         }
-        if txn.level() >= Level::V0_4 && txn.get(&keys::last_event_of_former_user(*no))?.is_some() {
+        if txn.has(Feature::UserRecords) && txn.get(&keys::last_event_of_former_user(*no))?.is_some() {
             txn.delete(keys::last_event_of_former_user(*no));
         }
         wake_address::forget(txn, app, *no)?;

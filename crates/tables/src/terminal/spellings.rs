@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, Level, PushId, TerminalNo, audience::OptOut, campaign::PushLabel};
+use cluster_proto::{AppId, Feature, PushId, TerminalNo, audience::OptOut, campaign::PushLabel};
 use fabric_core::unicode::{composed, decomposed, is_mixed, may_have_other_spellings};
 use roaring::RoaringBitmap;
 
@@ -51,7 +51,7 @@ fn variants(key: &str, value: &str) -> BTreeSet<(String, String)> {
 
 /// Whether apply looks for other spellings.
 fn is_active(txn: &Txn<'_>) -> bool {
-    txn.level() >= Level::V0_3
+    txn.has(Feature::UserIndex)
 }
 
 /// The alias as given, and its composed and decomposed spellings.

@@ -6,7 +6,7 @@
 pub(crate) mod index;
 
 use cluster_proto::{
-    AppId, Level, TerminalNo,
+    AppId, Feature, TerminalNo,
     rows::TerminalRow,
     wake::{Address, AddressRow, InboxAccess, InboxRow, SuccessorRow, Target, WakeAppRow, WakeAuthority},
 };
@@ -244,11 +244,11 @@ fn is_native(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
 
 /// Like [`forget_user`], and also prevents the previous user's credentials from registering an address again.
 pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
-    if txn.level() >= Level::V0_3
+    if txn.has(Feature::SignIns)
         && let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(no))?
     {
         // After a revocation or a change of user, credentials are dated ahead of the clock.
-        let issued_until = match txn.level() >= Level::V0_4 {
+        let issued_until = match txn.has(Feature::UserRecords) {
             true => revocations::credential_date(txn, app, &terminal.id, &sign_ins::row(txn, no)?)?,
             false => txn.true_ms() / 1_000,
         };

@@ -4,7 +4,7 @@
 //! which only the edge checks.
 
 use cluster_proto::{
-    AppReceipt, Level, PushId, PushKind, State, TerminalNo, TerminalSet,
+    AppReceipt, Feature, PushId, PushKind, State, TerminalNo, TerminalSet,
     link::{AppReceipts, PushName},
     profile::ProfileChange,
     wake::{Click, InboxAccess, InboxReport, WakePushRow},
@@ -57,7 +57,7 @@ pub(super) fn fetch(
 /// Returns whether the terminal has opted out of a push. The leader already leaves such pushes out, but an opt-out may
 /// be committed after the leader has read the inbox.
 fn is_declined(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -> Result<bool, StoreError> {
-    Ok(txn.level() >= Level::V0_4
+    Ok(txn.has(Feature::PromptOptOuts)
         && !opt_out::of_push(txn, push.row.app, push.id, &TerminalSet::one(no))?.is_empty()
         && push.obeys_opt_outs(txn)?)
 }

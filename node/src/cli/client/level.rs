@@ -3,9 +3,11 @@
 //! A node refuses the fields that it knows but that its cluster's level does not support yet. It ignores the fields of
 //! later releases: a node of 0.1.0 would, for example, keep a push with `--ttl 0s` for offline terminals.
 
+use std::cmp::Reverse;
+
 use api::reason::{self, Reason};
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::{Feature, Level};
 use tonic::{Code, Response};
 
 use super::{Client, rpc};
@@ -16,6 +18,10 @@ pub(in crate::cli) async fn check_pushes(
     pushes: impl IntoIterator<Item = &admin::PushRequest>,
     client: &mut Client,
 ) -> Result<(), Failure> {
+    use Feature::{
+        Clicks, FallbackControl, NativeWakes, Profiles, Templates, UserPushOptions, WakeOptions, Wakes,
+    };
+
     let pushes: Vec<_> = pushes.into_iter().collect();
     let fallbacks = || pushes.iter().flat_map(|push| &push.fallback);
     let notifications = || {
@@ -23,34 +29,37 @@ pub(in crate::cli) async fn check_pushes(
             pushes.iter().flat_map(|push| push.texts.values()).flat_map(|text| &text.notification);
         pushes.iter().filter_map(|push| push.notification.as_deref()).chain(translated)
     };
-    let of_level_9 = [
-        ("--no-wake", pushes.iter().any(|push| push.no_wake)),
-        ("--template", pushes.iter().any(|push| push.template)),
-        ("--variants", pushes.iter().any(|push| !push.variants.is_empty())),
-        ("--wake-override", pushes.iter().flat_map(|push| &push.wake).any(|wake| wake.overrides.is_some())),
-        ("--badge", notifications().any(|it| it.badge.is_some())),
-        ("--sound", notifications().any(|it| !it.sound.is_empty())),
-        ("--channel", notifications().any(|it| !it.channel.is_empty())),
-        ("--thread", notifications().any(|it| !it.thread.is_empty())),
-        ("--interruption", notifications().any(|it| it.interruption != 0)),
-        ("--action", notifications().any(|it| !it.actions.is_empty())),
-        ("--fallback-unless displayed", fallbacks().any(|fallback| fallback.unless_displayed)),
-        ("--fallback-native", fallbacks().any(|fallback| fallback.include_native)),
+    let wakes = || pushes.iter().flat_map(|push| &push.wake);
+    let releases = || pushes.iter().flat_map(|push| &push.release);
+    let options = [
+        (WakeOptions, "--no-wake", pushes.iter().any(|push| push.no_wake)),
+        (Templates, "--template", pushes.iter().any(|push| push.template)),
+        (Templates, "--variants", pushes.iter().any(|push| !push.variants.is_empty())),
+        (NativeWakes, "--wake-override", wakes().any(|wake| wake.overrides.is_some())),
+        (NativeWakes, "--badge", notifications().any(|it| it.badge.is_some())),
+        (NativeWakes, "--sound", notifications().any(|it| !it.sound.is_empty())),
+        (NativeWakes, "--channel", notifications().any(|it| !it.channel.is_empty())),
+        (NativeWakes, "--thread", notifications().any(|it| !it.thread.is_empty())),
+        (NativeWakes, "--interruption", notifications().any(|it| it.interruption != 0)),
+        (Clicks, "--action", notifications().any(|it| !it.actions.is_empty())),
+        (FallbackControl, "--fallback-unless displayed", fallbacks().any(|it| it.unless_displayed)),
+        (NativeWakes, "--fallback-native", fallbacks().any(|it| it.include_native)),
+        (Wakes, "--title", pushes.iter().any(|push| push.notification.is_some())),
+        (UserPushOptions, "--wait-for-device", pushes.iter().any(|push| push.wait_for_device)),
+        (UserPushOptions, "--enough", pushes.iter().any(|push| push.enough() != admin::Enough::Unspecified)),
+        (Profiles, "--texts", pushes.iter().any(|push| !push.texts.is_empty())),
+        (Profiles, "--at-local", releases().any(|plan| !plan.at_local.is_empty())),
+        (UserPushOptions, "--category", pushes.iter().any(|push| !push.category.is_empty())),
+        (Wakes, "--wake", pushes.iter().any(|push| push.wake.is_some())),
+        (Wakes, "--fallback-after", pushes.iter().any(|push| push.fallback.is_some())),
     ];
-    require(Level::V0_4, &of_level_9, client).await?;
-    let of_level_8 = [
-        ("--title", pushes.iter().any(|push| push.notification.is_some())),
-        ("--wait-for-device", pushes.iter().any(|push| push.wait_for_device)),
-        ("--enough", pushes.iter().any(|push| push.enough() != admin::Enough::Unspecified)),
-        ("--texts", pushes.iter().any(|push| !push.texts.is_empty())),
-        ("--at-local", pushes.iter().flat_map(|push| &push.release).any(|plan| !plan.at_local.is_empty())),
-        ("--category", pushes.iter().any(|push| !push.category.is_empty())),
-        ("--wake", pushes.iter().any(|push| push.wake.is_some())),
-        ("--fallback-after", pushes.iter().any(|push| push.fallback.is_some())),
-    ];
-    require_level_8(&of_level_8, client).await?;
+    // A cluster that has the newest of the features has them all.
+    let used = options.into_iter().filter(|(.., is_used)| *is_used);
+    if let Some((feature, option, _)) = used.min_by_key(|(feature, ..)| Reverse(feature.level())) {
+        require(feature, &[(option, true)], client).await?;
+    }
     match pushes.into_iter().find_map(newer_option) {
-        Some(option) => require_level_7(option, client).await,
+        Some(option) => require(Feature::PushOptions, &[(option, true)], client).await,
         None => Ok(()),
     }
 }
@@ -73,7 +82,7 @@ fn newer_option(push: &admin::PushRequest) -> Option<&'static str> {
 ///
 /// The check is a dry run with a kind of audience that 0.1.0 lacks, because every token may make one and every node
 /// forwards it to the leader, even an edge of 0.1.0.
-pub(in crate::cli) async fn require_level_7(option: &str, client: &mut Client) -> Result<(), Failure> {
+async fn require_level_7(option: &str, client: &mut Client) -> Result<(), Failure> {
     let comparison =
         admin::TagComparison { key: "carillon".to_owned(), relation: "<".to_owned(), bound: "0".to_owned() };
     let audience = Some(admin::Audience { of: Some(admin::audience::Of::Compared(comparison)) });
@@ -94,46 +103,30 @@ pub(in crate::cli) async fn require_level_7(option: &str, client: &mut Client) -
     answer.await.map(drop)
 }
 
-/// Returns whether the cluster has reached the level of 0.3.0.
-pub(in crate::cli) async fn has_level_8(client: &mut Client) -> Result<bool, Failure> {
-    has(Level::V0_3, client).await
-}
-
-/// Returns whether the cluster has reached the level of 0.4.0.
-pub(in crate::cli) async fn has_level_9(client: &mut Client) -> Result<bool, Failure> {
-    has(Level::V0_4, client).await
-}
-
-/// Works for level 8 and higher, because older nodes do not report their level.
-async fn has(level: Level, client: &mut Client) -> Result<bool, Failure> {
+/// Returns whether the cluster has a feature of level 8 or higher. Older nodes do not report their level.
+pub(in crate::cli) async fn has(feature: Feature, client: &mut Client) -> Result<bool, Failure> {
     let ask = |channel, request| async move {
         match client::access(channel).caller(request).await {
             Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Default::default())),
             answer => answer,
         }
     };
-    Ok(client.call(admin::CallerRequest {}, rpc!(access.caller, ask)).await?.level >= level.number())
+    Ok(client.call(admin::CallerRequest {}, rpc!(access.caller, ask)).await?.level
+        >= feature.level().number())
 }
 
-/// Fails if one of these options is used and the cluster lacks the level of 0.3.0.
-pub(in crate::cli) async fn require_level_8(
-    options: &[(&str, bool)],
-    client: &mut Client,
-) -> Result<(), Failure> {
-    require(Level::V0_3, options, client).await
-}
-
-/// Fails if one of these options is used and the cluster lacks this level, which is 8 or higher.
+/// Fails if one of these options is used and the cluster lacks this feature.
 pub(in crate::cli) async fn require(
-    level: Level,
+    feature: Feature,
     options: &[(&str, bool)],
     client: &mut Client,
 ) -> Result<(), Failure> {
     match options.iter().find(|(_, is_used)| *is_used) {
-        Some((option, _)) if !has(level, client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
+        Some((option, _)) if feature.level() == Level::V0_2 => require_level_7(option, client).await,
+        Some((option, _)) if !has(feature, client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
             "the upgrade of the cluster is not finished: {option} needs release {} or a later one on every control \
              node, and nothing was done; `carillon cluster status` names the nodes that are older or hold the level",
-            level.version()
+            feature.level().version()
         )))),
         _ => Ok(()),
     }

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde_json::json;
 
 use super::sending::{SendingArgs, SendingInfo};
@@ -115,7 +115,7 @@ impl SettingsArgs {
             ("--time-zone", self.default_time_zone.is_some()),
             ("--quiet-hours", self.quiet_hours.is_some()),
         ];
-        level::require_level_8(&options, client).await?;
+        level::require(Feature::Profiles, &options, client).await?;
         Ok(admin::UpdateAppRequest {
             name,
             quotas: Some(self.quotas.into()),
@@ -242,7 +242,7 @@ fn to_proto(setting: Option<UnknownIds>) -> i32 {
 
 /// Converts the setting for a request. Fails if the cluster is too old and would ignore it.
 async fn checked(setting: Option<DeniedPublish>, client: &mut Client) -> Result<i32, Failure> {
-    level::require_level_8(&[("--denied-publish", setting.is_some())], client).await?;
+    level::require(Feature::DeniedPublish, &[("--denied-publish", setting.is_some())], client).await?;
     let setting = match setting {
         None => admin::DeniedPublish::Unspecified,
         Some(DeniedPublish::Disconnect) => admin::DeniedPublish::Disconnect,
@@ -252,7 +252,7 @@ async fn checked(setting: Option<DeniedPublish>, client: &mut Client) -> Result<
 }
 
 async fn checked_alias_change(setting: Option<AliasChange>, client: &mut Client) -> Result<i32, Failure> {
-    level::require_level_8(&[("--alias-change", setting.is_some())], client).await?;
+    level::require(Feature::SignIns, &[("--alias-change", setting.is_some())], client).await?;
     let setting = match setting {
         None => admin::AliasChange::Unspecified,
         Some(AliasChange::Keep) => admin::AliasChange::Keep,
@@ -262,7 +262,7 @@ async fn checked_alias_change(setting: Option<AliasChange>, client: &mut Client)
 }
 
 async fn checked_when_full(setting: Option<WhenFull>, client: &mut Client) -> Result<i32, Failure> {
-    level::require(Level::V0_4, &[("--when-full", setting.is_some())], client).await?;
+    level::require(Feature::WhenFull, &[("--when-full", setting.is_some())], client).await?;
     let setting = match setting {
         None => admin::WhenFull::Unspecified,
         Some(WhenFull::Drop) => admin::WhenFull::Drop,
@@ -272,7 +272,7 @@ async fn checked_when_full(setting: Option<WhenFull>, client: &mut Client) -> Re
 }
 
 async fn checked_default_wake(setting: Option<DefaultWake>, client: &mut Client) -> Result<i32, Failure> {
-    level::require(Level::V0_4, &[("--default-wake", setting.is_some())], client).await?;
+    level::require(Feature::WakeOptions, &[("--default-wake", setting.is_some())], client).await?;
     let setting = match setting {
         None => admin::DefaultWake::Unspecified,
         Some(DefaultWake::Off) => admin::DefaultWake::Off,

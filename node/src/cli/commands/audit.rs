@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_grpc::admin;
+use cluster_proto::Feature;
 use raft_store::{MachineClock as _, SystemClock};
 use serde_json::json;
 
@@ -40,7 +41,7 @@ pub(super) struct AuditArgs {
 
 /// With `--json`, prints one record per line.
 pub(super) async fn run(args: AuditArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require_level_8(&[("--search", args.search.is_some())], client).await?;
+    level::require(Feature::AppAudit, &[("--search", args.search.is_some())], client).await?;
     let search = args.search.unwrap_or_default();
     let back_ms = args.since.map_or(u64::MAX, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
     let since_ms = SystemClock.read().wall_ms.saturating_sub(back_ms);

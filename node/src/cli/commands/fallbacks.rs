@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde_json::{Value, json};
 
 use crate::{
@@ -65,7 +65,7 @@ pub(super) struct HeldArgs {
 }
 
 pub(super) async fn run(command: FallbackCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require(Level::V0_4, &[("`carillon fallback`", true)], client).await?;
+    level::require(Feature::FallbackControl, &[("`carillon fallback`", true)], client).await?;
     let app = client.app.clone();
     let which = admin::FallbackRequest { app: app.clone() };
     let state = match command {

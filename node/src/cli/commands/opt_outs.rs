@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use cluster_grpc::admin;
+use cluster_proto::Feature;
 use serde_json::json;
 
 use crate::cli::{
@@ -43,7 +44,7 @@ pub(super) struct ListName {
 impl ListName {
     /// Fails if the cluster is too old, and would use the general list instead.
     async fn checked(self, client: &mut Client) -> Result<String, Failure> {
-        level::require_level_8(&[("--category", self.category.is_some())], client).await?;
+        level::require(Feature::UserPushOptions, &[("--category", self.category.is_some())], client).await?;
         Ok(self.category.unwrap_or_default())
     }
 }

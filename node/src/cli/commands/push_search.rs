@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
 use cluster_grpc::admin;
-use cluster_proto::campaign::PushLabel;
+use cluster_proto::{Feature, campaign::PushLabel};
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use raft_store::{MachineClock as _, SystemClock};
 use serde_json::{Value, json};
@@ -102,8 +102,12 @@ fn parse_time(text: &str, into_day_ms: u64) -> Result<u64, String> {
 
 /// Lists the matching pushes page by page. With `--json`, prints one push per line.
 pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require_level_8(&[("--kind", args.kind.is_some()), ("--scheduled", args.scheduled)], client)
-        .await?;
+    level::require(
+        Feature::ReleaseControl,
+        &[("--kind", args.kind.is_some()), ("--scheduled", args.scheduled)],
+        client,
+    )
+    .await?;
     let kind = match args.kind.or(args.scheduled.then_some(Kind::Scheduled)) {
         None => admin::ListKind::Any,
         Some(Kind::BackEnd) => admin::ListKind::BackEnd,
@@ -117,7 +121,7 @@ pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -
     let has_state = args.terminal.is_some() || args.user.is_some();
     columns.extend(has_state.then_some("TERMINAL"));
     columns.extend(["DUE", "SENDER", "TO", "TEXT"]);
-    level::require(cluster_proto::Level::V0_4, &[("--user", args.user.is_some())], client).await?;
+    level::require(Feature::UserRecords, &[("--user", args.user.is_some())], client).await?;
     let mut request = admin::ListPushesRequest {
         app: client.app.clone(),
         since_ms: args.since.unwrap_or_default(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde::Serialize;
 
 use crate::{
@@ -61,7 +61,7 @@ impl SendingArgs {
             ("--fallback-per", self.fallback_per.is_some()),
             ("--totals-retention", self.totals_retention.is_some()),
         ];
-        level::require(Level::V0_4, &options, client).await?;
+        level::require(Feature::SendingRules, &options, client).await?;
         Ok(options.iter().any(|(_, is_given)| *is_given).then(|| admin::SendingRules {
             categories: self.categories,
             require_category: self.require_category.map(|switch| switch == Switch::On),

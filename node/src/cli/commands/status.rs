@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use cluster_grpc::admin;
-use cluster_proto::{Level, campaign::PushLabel};
+use cluster_proto::{Feature, campaign::PushLabel};
 use serde::Serialize;
 
 use super::{funnel, push_search};
@@ -216,7 +216,7 @@ impl Explained {
 }
 
 pub(super) async fn cancel(args: CancelArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require(Level::V0_4, &[("--wake", args.wake)], client).await?;
+    level::require(Feature::WakeOptions, &[("--wake", args.wake)], client).await?;
     if let Some(label) = args.label {
         return push_search::campaign(&label, Some(args.wake), client, out).await;
     }

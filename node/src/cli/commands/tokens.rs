@@ -7,6 +7,7 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use cluster_grpc::admin;
+use cluster_proto::Feature;
 use serde_json::json;
 
 use crate::{
@@ -108,7 +109,7 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
         }
         None => issue(args.issue, client, out).await,
         Some(TokenCommand::List { issued_by }) => {
-            level::require_level_8(&[("--issued-by", issued_by.is_some())], client).await?;
+            level::require(Feature::TokenIssuers, &[("--issued-by", issued_by.is_some())], client).await?;
             let issued_by = issued_by.unwrap_or_default().to_lowercase();
             list(
                 admin::ListTokensRequest { app: args.only_app, issued_by, ..Default::default() },
@@ -118,7 +119,7 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
             .await
         }
         Some(TokenCommand::Revoke { which, with_issued }) => {
-            level::require_level_8(&[("--with-issued", with_issued)], client).await?;
+            level::require(Feature::TokenIssuers, &[("--with-issued", with_issued)], client).await?;
             revoke(admin::RevokeTokenRequest { with_issued, ..which.asked(args.only_app)? }, client, out)
                 .await
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::Subcommand;
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde_json::json;
 
 use super::terminals::ProfileArgs;
@@ -54,7 +54,7 @@ pub(super) enum UserCommand {
 }
 
 pub(super) async fn run(command: UserCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require(Level::V0_4, &[("`carillon user`", true)], client).await?;
+    level::require(Feature::UserRecords, &[("`carillon user`", true)], client).await?;
     let app = client.app.clone();
     let record = match command {
         UserCommand::Set { user, tags, remove_tags, profile } => {

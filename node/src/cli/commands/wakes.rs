@@ -7,7 +7,7 @@ use std::{
 
 use clap::Subcommand;
 use cluster_grpc::admin::{self, set_wake_service_request::Account};
-use cluster_proto::{Level, wake::Service};
+use cluster_proto::{Feature, wake::Service};
 use serde_json::{Value, json};
 
 use crate::cli::{
@@ -114,7 +114,7 @@ pub(super) async fn run(command: WakeCommand, client: &mut Client, out: &mut Out
             let is_webhook = matches!(set, SetCommand::Webhook { .. });
             let has_two_keys = matches!(set, SetCommand::Apns { sandbox_key_id: Some(_), .. });
             level::require(
-                Level::V0_4,
+                Feature::NativeWakes,
                 &[("webhook", is_webhook), ("--sandbox-key-id", has_two_keys)],
                 client,
             )

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     audit::{Act, Actor, Shelf},
     settings::{CLIENT_AUTH, CLIENT_CA, NodeSettings, SettingReports, SettingValues, SharedChange},
 };
@@ -57,7 +57,7 @@ pub(super) async fn run(control: ControlHandle, settings: Settings) {
         if !voters.is_empty() {
             *settings.0.history.lock() = Arc::new(Minimums::of(known, &voters, leads_since.elapsed()));
         }
-        if now.is_leader && group.tables().level() >= Level::V0_4 {
+        if now.is_leader && group.tables().has(Feature::SharedSettings) {
             check.record(&step(group, known, &reports, &nodes).await);
         } else {
             check.ok();
@@ -79,7 +79,11 @@ async fn of_old_edges(control: &ControlHandle) -> Vec<(NodeId, NodeSettings)> {
     let values = [(ReportedSettings::UNKNOWN.to_owned(), String::new())].into();
     let (report, members) =
         (NodeSettings { is_control: false, is_edge: true, values }, control.group().members());
-    let old = control.edge_infos().await.into_iter().filter(|edge| edge.linked && edge.level < Level::V0_4);
+    let old = control
+        .edge_infos()
+        .await
+        .into_iter()
+        .filter(|edge| edge.linked && !edge.level.has(Feature::SharedSettings));
     old.filter(|edge| members.iter().all(|it| it.id != edge.node))
         .map(|edge| (edge.node, report.clone()))
         .collect()

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     raft_rpc::{LogTrust, LogTrustRequest},
 };
 use health::{Checks, Kind};
@@ -113,8 +113,10 @@ impl Readmission {
 
     fn role(&self, member: &Member, members: &[Member]) -> Role {
         let is_intact = |voter: &&Member| {
-            let counts =
-                self.replicas.trust_of(voter.id).map_or(voter.level == Some(Level::V0_1), LogTrust::counts);
+            let counts = self
+                .replicas
+                .trust_of(voter.id)
+                .map_or(voter.level.is_some_and(|it| !it.has(Feature::LogTrust)), LogTrust::counts);
             voter.id != member.id && counts && !self.acknowledged.has_lost(voter.id)
         };
         let voters = members.iter().filter(|member| member.voter);

@@ -10,7 +10,7 @@
 use std::{cmp::Ordering, sync::Arc, time::Duration};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     raft_rpc::{LogTrust, LogTrustRequest},
 };
 use futures_util::future::join_all;
@@ -153,8 +153,9 @@ impl VoterCheck {
         remote: ProbeResponse,
         is_the_other: bool,
     ) -> Result<(), Obstacle> {
-        let send =
-            |request| send_request(&*self.transport, (voter.id, &voter.addresses), Level::V0_2, request);
+        let send = |request| {
+            send_request(&*self.transport, (voter.id, &voter.addresses), Feature::LogTrust.level(), request)
+        };
         // A member that was down when it was removed is never informed, so it has to ask.
         if send(LogTrustRequest::Asks { members_at: membership::index(&self.raft) }).await?
             == Some(LogTrust::Removed)

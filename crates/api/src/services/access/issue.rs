@@ -1,7 +1,7 @@
 //! Signs new API tokens, and records them in the list of tokens and in the audit log.
 
 use cluster_proto::{
-    Level,
+    Feature,
     access::{AccessChange, Issuer, TokenRow},
     audit::{Act, Shelf},
     credential::{ApiClaims, SigningKey},
@@ -58,14 +58,14 @@ impl Services {
         let remark = if outlives(&claims, caller) { ", outlives its issuer" } else { "" };
         let (token, row) = sign(&key, &self.authorizer.keyring().revoked(), claims)?;
         let id = row.id.clone();
-        if self.tables.level() < Level::V0_2 {
+        if !self.tables.has(Feature::AccessRecords) {
             return Ok((token, id));
         }
         let scopes: Vec<_> = row.scopes.iter().map(|scope| scope.name()).collect();
         let what = format!("{id} of {}, {}, for {ttl_s} s{remark}", row.name, scopes.join("+"));
         let act = caller.act("token.issue", row.app.as_deref().unwrap_or_default(), what);
         let shelf = if ttl_s <= SHORT_S { Shelf::Routine } else { act.shelf };
-        let body = match caller.token_id.clone().filter(|_| self.tables.level() >= Level::V0_3) {
+        let body = match caller.token_id.clone().filter(|_| self.tables.has(Feature::TokenIssuers)) {
             Some(id) => {
                 let issuer = Issuer { id, name: caller.name.clone(), app: caller.app_id() };
                 CommandBody::Access(AccessChange::NoteIssued(Box::new(row), issuer))

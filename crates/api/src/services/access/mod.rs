@@ -8,7 +8,7 @@ mod tokens;
 mod upkeep;
 
 use cluster_grpc::admin::{self, access_server::Access};
-use cluster_proto::Level;
+use cluster_proto::{Feature, Level};
 use tonic::{Request, Response, Status};
 
 use super::Services;
@@ -115,10 +115,7 @@ impl Services {
     /// After it the tables are up to date, and of a level that has all this.
     pub(super) async fn upgraded(&self) -> Result<(), Status> {
         self.linearize().await?;
-        match self.tables.level() >= Level::V0_2 {
-            true => Ok(()),
-            false => Err(status::upgrade_unfinished(Level::V0_2, "")),
-        }
+        self.require(Feature::AccessRecords)
     }
 }
 

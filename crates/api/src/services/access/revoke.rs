@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     access::{APP_REVOCATIONS_MAX, AccessChange, Issuer, REVOCATIONS_MAX, Revocation, TTL_MAX_S, TokenRow},
     audit::Act,
 };
@@ -54,8 +54,8 @@ impl Services {
         asked: admin::RevokeTokenRequest,
     ) -> Result<admin::RevokeTokenResponse, Status> {
         let within = caller.narrowed(&asked.app)?;
-        if asked.with_issued && self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        if asked.with_issued {
+            self.require(Feature::TokenIssuers)?;
         }
         let mut selection = self.select(caller, &asked, within.as_ref()).await?;
         let mut issued = Issued::default();
@@ -111,7 +111,7 @@ impl Services {
         mut revocations: Vec<(Revocation, u64)>,
     ) -> Result<(), Status> {
         let is_of_app = caller.everywhere().is_err();
-        if self.tables.level() >= Level::V0_3 {
+        if self.tables.has(Feature::AppAllowances) {
             let room = match caller.app_id() {
                 None if is_of_app => Some(self.app(&act.app).await?),
                 room => room,

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use cluster_grpc::admin;
-use cluster_proto::{Level, access::TokenRow};
+use cluster_proto::{Feature, access::TokenRow};
 use tonic::Status;
 
 use super::{PAGE_LEN_MAX, page_len};
-use crate::{auth::Caller, services::Services, status};
+use crate::{auth::Caller, services::Services};
 
 /// Tokens that the answer to a revocation names.
 const SHOWN_MAX: usize = 100;
@@ -42,8 +42,8 @@ impl Services {
         asked: admin::ListTokensRequest,
     ) -> Result<admin::ListTokensResponse, Status> {
         let app = caller.narrowed(&asked.app)?;
-        if !asked.issued_by.is_empty() && self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        if !asked.issued_by.is_empty() {
+            self.require(Feature::TokenIssuers)?;
         }
         let mut expired = if asked.after.is_empty() { self.expired_within(app.as_ref()) } else { Vec::new() };
         expired.truncate(PAGE_LEN_MAX);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::{Level, access::AccessChange};
+use cluster_proto::{Feature, access::AccessChange};
 use raft_store::CommandBody;
 use tonic::Status;
 
@@ -37,7 +37,7 @@ impl Services {
 
     pub(crate) async fn write_token_usage(&self) -> Result<(), Status> {
         let mut after = String::new();
-        while self.tables.level() >= Level::V0_2 {
+        while self.tables.has(Feature::AccessRecords) {
             let used = self.authorizer.token_usage().page(&after, AT_ONCE);
             let Some(last) = used.last() else { break };
             after.clone_from(&last.id);

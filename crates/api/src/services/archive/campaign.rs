@@ -1,7 +1,7 @@
 //! Sums the status of a campaign (all pushes with one label), and recalls it.
 
 use cluster_grpc::admin;
-use cluster_proto::{AppId, Level, PushId, State, campaign::PushLabel, totals::TotalsRow};
+use cluster_proto::{AppId, Feature, PushId, State, campaign::PushLabel, totals::TotalsRow};
 use futures_util::future::join_all;
 use tables::{Applied, Counts, Refusal, Tables};
 use tonic::Status;
@@ -116,7 +116,7 @@ impl Services {
         }
         // Pending pushes come first, because they are still going out.
         self.recall_labelled(app, label, upto, |push| !push.is_settled).await?;
-        if self.tables.level() >= Level::V0_3 {
+        if self.tables.has(Feature::Recalls) {
             // The recall of a settled push removes its notifications, and ends its fallback.
             self.recall_labelled(app, label, upto, |push| !self.tables.is_recalled(push.id)).await?;
         }

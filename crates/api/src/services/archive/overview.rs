@@ -4,16 +4,13 @@ use std::collections::BTreeMap;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, Level, TerminalSet,
+    AppId, Audience, Feature, TerminalSet,
     totals::DayRow,
     wake::{AddressKind, Service},
 };
 use tonic::Status;
 
-use crate::{
-    services::{Services, validate},
-    status,
-};
+use crate::services::{Services, validate};
 
 const DAYS_DEFAULT: u32 = 30;
 const DAYS_MAX: u32 = 400;
@@ -28,9 +25,7 @@ impl Services {
         if days > DAYS_MAX {
             return Err(validate::too_much("days", days as usize, DAYS_MAX as usize, "days"));
         }
-        if self.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
-        }
+        self.require(Feature::Totals)?;
         let resolve = |audience| self.resolve_audience(app, audience, String::new());
         let all = resolve(Audience::All).await?;
         let muted = resolve(Audience::Address(AddressKind::Muted)).await?;

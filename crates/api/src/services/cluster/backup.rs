@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_grpc::admin::BackupPart;
-use cluster_proto::{Level, monitoring::MonitoringChange, restoration::Authority};
+use cluster_proto::{Feature, monitoring::MonitoringChange, restoration::Authority};
 use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
@@ -89,7 +89,7 @@ impl Services {
         match taken {
             Ok(summary) => {
                 tracing::info!(caller = caller.name, index = summary.index, "a backup was taken");
-                if self.tables.level() >= Level::V0_3 {
+                if self.tables.has(Feature::HealthRecords) {
                     let body = CommandBody::Monitoring(MonitoringChange::BackupCompleted);
                     // The backup is valid even if this node no longer leads.
                     let _ = timeout(RECORD_WITHIN, self.commit(body)).await;

@@ -1,7 +1,7 @@
 //! Validates and proposes drains and rebalances, and reports their progress.
 
 use cluster_grpc::admin;
-use cluster_proto::{Level, NodeId, audit::Act};
+use cluster_proto::{Feature, NodeId, audit::Act};
 use control::{DrainInfo, DrainState, EdgeInfo, Moves, RebalanceInfo};
 use raft_store::CommandBody;
 use tables::{Applied, Refusal};
@@ -21,7 +21,7 @@ impl Services {
         self.moves().await?;
         let edges = self.control.edge_infos().await;
         let edge = edges.iter().find(|edge| edge.node == node);
-        if edge.is_some_and(|edge| edge.linked && edge.level < Level::V0_2) {
+        if edge.is_some_and(|edge| edge.linked && !edge.level.has(Feature::Drains)) {
             return Err(Reason::UpgradeUnfinished.status(format!("node {node} {TOO_OLD}")));
         }
         let is_edge = self.tables.last_life(node).is_some();
@@ -85,13 +85,13 @@ impl Services {
     }
 
     fn may_order(&self) -> Result<(), Status> {
-        if self.tables.level() >= Level::V0_2 {
+        if self.tables.has(Feature::Drains) {
             return Ok(());
         }
         let members = self.group().members();
         let replicas = self.group().replicas();
         let waits_for = unfinished(self.tables.level(), &members, &replicas.borrow());
-        Err(status::upgrade_unfinished(Level::V0_2, &waits_for))
+        Err(status::upgrade_unfinished(Feature::Drains.level(), &waits_for))
     }
 
     async fn moves(&self) -> Result<Moves, Status> {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, Level, NodeId,
     access::{TTL_MAX_S, TokenRow},
     audit::{Act, Actor, Shelf},
     command::Quotas,
@@ -84,7 +84,7 @@ pub(crate) async fn found(
     let key = tokens::generate_key(&mut rand::rng());
     let (token, row) = admin_token(&tables, &key, now_s, founder.token_ttl_s)?;
     let mut commands = vec![Command::own(CommandBody::InstallKey(key))];
-    if tables.level() >= Level::V0_2 {
+    if tables.has(Feature::AccessRecords) {
         let what = format!("key {}, token {} of {}", row.kid, row.id, row.name);
         let action = "cluster.init".to_owned();
         let app = String::new();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::{Level, NodeId, link::NodeAddresses};
+use cluster_proto::{Feature, NodeId, link::NodeAddresses};
 use control::ControlHandle;
 use raft_store::{ControlGroup, MembershipError};
 use tokio::{
@@ -79,7 +79,7 @@ pub(super) async fn caught_up(control: &ControlHandle, id: NodeId) -> Result<(),
             return Err(Reason::MembershipRefused.status(format!("{too_old}; it was not added")));
         }
         let behind = member.matched.map(|at| tables.applied().index.saturating_sub(at));
-        let can_apply = reached == Level::V0_1 || known.is_some();
+        let can_apply = !reached.has(Feature::MemberReports) || known.is_some();
         if can_apply && behind.is_some_and(|entries| entries <= CAUGHT_UP_WITHIN_ENTRIES) {
             return Ok(());
         }

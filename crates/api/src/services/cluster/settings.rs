@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    Level,
+    Feature,
     limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
 };
 use raft_store::{CommandBody, SettingsChange};
@@ -31,17 +31,19 @@ impl Services {
     ) -> Result<admin::ClusterSettings, Status> {
         let has_shared = !(asked.values.is_empty() && asked.reset.is_empty());
         let needed = if has_shared {
-            Level::V0_4
-        } else if asked.strict_apps.is_some() || asked.publish_ttl_ms.is_some() {
-            Level::V0_3
+            Feature::SharedSettings
+        } else if asked.strict_apps.is_some() {
+            Feature::StrictApps
+        } else if asked.publish_ttl_ms.is_some() {
+            Feature::PublishTtl
         } else {
-            Level::V0_2
+            Feature::ClusterSettings
         };
-        if self.tables.level() < needed {
+        if !self.tables.has(needed) {
             let members = self.group().members();
             let replicas = self.group().replicas();
             let waits_for = unfinished(self.tables.level(), &members, &replicas.borrow());
-            return Err(status::upgrade_unfinished(needed, &waits_for));
+            return Err(status::upgrade_unfinished(needed.level(), &waits_for));
         }
         // Settings depend on each other, so a change is checked against the result of the previous one.
         let _changing = self.settings_change.lock().await;

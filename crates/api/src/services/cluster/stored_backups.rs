@@ -2,7 +2,7 @@
 
 use backups::{Backups, Catalog, Entry, Error, Location};
 use cluster_grpc::admin::{ListBackupsResponse, StoredBackup};
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use tonic::Status;
 
 use crate::{auth::Caller, reason::Reason, services::Services, status};
@@ -55,7 +55,7 @@ fn refusal(error: Error) -> Status {
         ),
         Error::Paused => Reason::OutboundPaused
             .status("backup.url is not used while a restore or recovery pauses the cluster: see `carillon cluster resume`"),
-        Error::UpgradeUnfinished => status::upgrade_unfinished(Level::V0_4, ""),
+        Error::UpgradeUnfinished => status::upgrade_unfinished(Feature::StoredBackups.level(), ""),
         Error::Interrupted => status::unavailable("the leader or the settings changed during the backup"),
         Error::Busy => Reason::TooManyCalls.status("too many calls are waiting for backup.url: try again later"),
         Error::Failed(why) => Reason::BackupStoreFailed.status(format!("the leader cannot use backup.url: {why}")),

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{self, set_wake_service_request::Account};
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     event::{Choice, Choices},
     login::{Logins, TopicRule},
     profile::ProfileDefaults,
@@ -286,7 +286,8 @@ impl<'a> AppCheck<'a> {
         let choice = Choice { connections, filters: topics };
         if choice != self.choices.of(app).cloned().unwrap_or_default() {
             faults.take_list(&table, &choice.filters, events::check_filters)?;
-            if !tables::set_choice(&mut self.choices, app, choice.clone(), Level::V0_4) {
+            let level = Feature::ConfigurationFiles.level();
+            if !tables::set_choice(&mut self.choices, app, choice.clone(), level) {
                 faults.add(&table, &status::refusal(&Refusal::ChoicesFull));
             }
         }

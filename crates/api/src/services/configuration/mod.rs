@@ -11,7 +11,7 @@ use std::collections::HashMap;
 
 use cluster_grpc::admin::{self, configurations_server::Configurations};
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     login::{Logins, STEPS_MAX},
     settings::SharedSettings,
 };
@@ -54,10 +54,7 @@ impl Configurations for Services {
 impl Services {
     async fn prepare_configuration(&self) -> Result<(), Status> {
         self.linearize().await?;
-        match self.tables.level() {
-            level if level < Level::V0_4 => Err(status::upgrade_unfinished(Level::V0_4, "")),
-            _ => Ok(()),
-        }
+        self.require(Feature::ConfigurationFiles)
     }
 
     /// Describes everything except the cluster settings, or `only` one app.

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_grpc::admin::{self, this_node_server};
 use cluster_proto::{
-    AppId, Level, NodeId, PushId,
+    AppId, Feature, NodeId, PushId,
     audit::{Act, Actor, Shelf},
 };
 use futures_util::{
@@ -54,7 +54,8 @@ impl ThisNode {
 
     pub(super) async fn own_report(&self) -> Result<admin::NodeReport, Status> {
         let tables = self.control.as_ref().map(|(services, _)| &services.tables);
-        let settings = tables.filter(|tables| tables.level() >= Level::V0_2).map(|tables| tables.settings());
+        let settings =
+            tables.filter(|tables| tables.has(Feature::ClusterSettings)).map(|tables| tables.settings());
         let machine = Arc::clone(&self.machine);
         let report = tokio::task::spawn_blocking(move || machine.report(settings));
         let mut report = report.await.map_err(|_| status::going_down())?;

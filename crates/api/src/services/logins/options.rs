@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    Level,
+    Feature, Level,
     login::{
         CLIENT_ID, LoginMethod, LoginStep, REQUIRED_CLAIMS_MAX, STEP_OPTIONS_LEN_MAX, StepOptions, USER_NAME,
     },
@@ -18,7 +18,7 @@ use crate::{
 const SHARING: [(&str, IdSharing); 3] =
     [("", IdSharing::None), ("step", IdSharing::Step), ("app", IdSharing::App)];
 
-/// `level`: that of the cluster. Below level 8, no option is set by default.
+/// `level`: that of the cluster.
 pub(super) fn read(asked: &admin::Login, step: &LoginStep, level: Level) -> Result<StepOptions, Status> {
     let mut required: Vec<_> = asked.require.clone().into_iter().collect();
     required.sort();
@@ -47,7 +47,7 @@ pub(super) fn read(asked: &admin::Login, step: &LoginStep, level: Level) -> Resu
         ));
     }
     let user_claim = match asked.user_claim.as_deref() {
-        None if step.method == LoginMethod::Certificate && level >= Level::V0_3 => Some("cn"),
+        None if step.method == LoginMethod::Certificate && level.has(Feature::LoginOptions) => Some("cn"),
         None | Some("") => None,
         // Only the operator knows whether the hook verifies the user name.
         Some(USER_NAME) if matches!(step.method, LoginMethod::Hook(_)) => Some(USER_NAME),

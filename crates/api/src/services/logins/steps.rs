@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{self, login::Method};
 use cluster_proto::{
-    Level,
+    Feature, Level,
     audience::check_tag_key,
     limits::{TAGS_MAX, TERMINAL_ID_LEN_MAX},
     link::ListenerKind,
@@ -66,8 +66,8 @@ impl Services {
         let step = Box::new(step);
         let change = match options == StepOptions::default() {
             true => LoginChange::SetStep { step, before },
-            false if self.tables.level() < Level::V0_3 => {
-                return Err(status::upgrade_unfinished(Level::V0_3, ""));
+            false if !self.tables.has(Feature::LoginOptions) => {
+                return Err(status::upgrade_unfinished(Feature::LoginOptions.level(), ""));
             }
             false => LoginChange::SetStepWithOptions { step, before, options: Box::new(options) },
         };

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     audit::Act,
     login::{
         LoginApp, LoginChange, LoginMethod, Secret, TopicRule, USER_NAME_LEN_MAX, USERS_PER_CHANGE_MAX, User,
@@ -65,9 +65,7 @@ impl Services {
         app: AppId,
         request: &admin::SetUsersRequest,
     ) -> Result<LoginChange, Status> {
-        if self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
-        }
+        self.require(Feature::LoginOptions)?;
         let read = |(at, asked): (usize, &admin::User)| {
             if request.keep_rules || asked.is_superuser || !asked.hash.is_empty() {
                 let why = "only the rules can be changed with this option: leave out keep_rules, hash and is_superuser";

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use cluster_grpc::admin::{self, login::Method};
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, LoginStep, STEPS_MAX, StepOptions},
 };
 use futures_util::future::try_join_all;
@@ -85,7 +85,7 @@ impl Step {
         let old_method = old.map(|old| &old.step.method);
         let mut filled = asked.clone();
         fill_secrets(old_method, &mut filled.method)?;
-        let (step, options) = steps::read(&filled, app, Level::V0_4)?;
+        let (step, options) = steps::read(&filled, app, Feature::ConfigurationFiles.level())?;
         Ok(Self::new(step, options, app_name.to_owned(), old_method))
     }
 
@@ -136,9 +136,7 @@ impl Services {
         caller: &Caller,
         request: admin::ReplaceLoginsRequest,
     ) -> Result<(), Status> {
-        if self.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
-        }
+        self.require(Feature::ConfigurationFiles)?;
         if request.logins.len() > STEPS_MAX {
             return Err(too_much("logins", request.logins.len(), STEPS_MAX, "steps"));
         }

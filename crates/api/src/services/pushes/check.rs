@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, Level, PushKind, Qos, TerminalSet,
+    AppId, Audience, Feature, PushKind, Qos, TerminalSet,
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
     provenance::AudienceText,
@@ -145,8 +145,8 @@ impl<'a> Checker<'a> {
             ttl_default,
             ttl_max,
         } = self.app(&request.app).await?;
-        if notification::has_platform_fields(request) && services.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
+        if notification::has_platform_fields(request) {
+            services.require(Feature::NativeWakes)?;
         }
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
@@ -199,8 +199,8 @@ impl<'a> Checker<'a> {
         if options.contains(&AcceptOption::LateAudience) {
             request::check_late(&accept.audience)?;
             // Below level 9, a newer push would have to replace one that has no audience yet.
-            if accept.options.collapse_key.is_some() && services.tables.level() < Level::V0_4 {
-                return Err(status::upgrade_unfinished(Level::V0_4, ""));
+            if accept.options.collapse_key.is_some() {
+                services.require(Feature::CollapseByRelease)?;
             }
             // Apply will not refuse them any more, so it is done here.
             let is_repeated =

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Audience, Level,
+    Audience, Feature, Level,
     command::{AcceptOption, AcceptPush, CallBundle},
     provenance::{AudienceText, SentBy},
 };
@@ -114,7 +114,7 @@ impl<'a> Proposals<'a> {
         written: Option<AudienceText>,
     ) -> CommandBody {
         let tables = &self.services.tables;
-        if tables.level() < Level::V0_3 {
+        if !tables.has(Feature::Provenance) {
             return CommandBody::accept_push(push, options);
         }
         let act = provenance::audit(tables, caller, &push, &options);

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{self, release::Pace as Asked};
 use cluster_proto::{
-    Level, Qos,
+    Feature, Level, Qos,
     command::{OnLow, Pace, ReleasePlan, Stage},
     limits::{SCHEDULE_AHEAD_MAX, STAGES_MAX},
 };
@@ -44,7 +44,7 @@ pub(super) fn plan(asked: admin::Release, qos: Qos, now_ms: u64) -> Result<Relea
 /// Until the upgrade is finished, stages count as the first version counts.
 pub(super) fn for_level(plan: &mut ReleasePlan, level: Level) {
     if let Pace::StagesOfReached { stages, on_low } = &mut plan.pace
-        && level < Level::V0_2
+        && !level.has(Feature::PushOptions)
     {
         plan.pace = Pace::Stages { stages: std::mem::take(stages), on_low: *on_low };
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, Level, Qos,
+    AppId, Audience, Feature, Qos,
     command::{AcceptOption, AcceptPush},
     limits::INLINE_PAYLOAD_LEN_MAX,
     wake::NOTIFICATION_TYPE,
@@ -99,7 +99,7 @@ impl Services {
     /// The first template excludes older edges for good, so none may be serving terminals.
     async fn check_edges_fill(&self) -> Result<(), Status> {
         let edges = self.control.known_edges().await.ok_or_else(status::presence_unknown)?;
-        match edges.iter().filter(|edge| edge.level < Level::V0_4).max_by_key(|edge| edge.linked) {
+        match edges.iter().filter(|edge| !edge.level.has(Feature::Templates)).max_by_key(|edge| edge.linked) {
             Some(edge) if edge.linked => Err(Reason::UpgradeUnfinished.status(format!(
                 "node {} would deliver a template unfilled: upgrade that edge first",
                 edge.node.0

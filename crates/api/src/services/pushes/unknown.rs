@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, Audience, Level, PushId, TerminalId, settings::UnknownIds};
+use cluster_proto::{AppId, Audience, Feature, PushId, TerminalId, settings::UnknownIds};
 use tables::{Tables, TerminalRecord};
 use tonic::Status;
 
@@ -33,7 +33,7 @@ pub(super) fn apply_setting(
     audience: &mut Audience,
 ) {
     if audience.mentions(&|part| matches!(part, Audience::Terminals(ids) if ids.len() > 1))
-        && tables.level() >= Level::V0_2
+        && tables.has(Feature::SkippedUnknownIds)
         && requested.unwrap_or_else(|| tables.unknown_ids(app)) == UnknownIds::Skip
     {
         audience_request::allow_unknown(audience);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_proto::{
-    Level, NodeId,
+    Feature, NodeId,
     monitoring::{LostEdge, MonitoringChange},
 };
 use control::{EdgeInfo, raft::server::Refusal};
@@ -63,7 +63,7 @@ impl Services {
         if !self.tables.shared_settings().requires_certificates() {
             return;
         }
-        for edge in edges.iter().filter(|edge| edge.linked && edge.level < Level::V0_4) {
+        for edge in edges.iter().filter(|edge| edge.linked && !edge.level.has(Feature::SharedSettings)) {
             let why = "the cluster requires client certificates, but this edge is too old to learn that";
             checks.get(Kind::OldEdge, "", edge.node).failed(why);
         }
@@ -74,7 +74,7 @@ impl Services {
         // A restore forgets the incarnations of the edges that it records as lost.
         let is_known = self.tables.last_life(edge).is_some()
             || self.tables.lost_edges().iter().any(|lost| lost.edge == edge);
-        if self.tables.level() < Level::V0_3 || !is_known {
+        if !self.tables.has(Feature::HealthRecords) || !is_known {
             return Ok(());
         }
         self.commit(CommandBody::Monitoring(MonitoringChange::EdgeRemoved(edge))).await
@@ -82,7 +82,7 @@ impl Services {
 
     pub(super) fn review_backups(&self, checks: &mut Checks) {
         let age_max = self.review.options.get().backup_age_max;
-        if age_max.is_zero() || self.tables.level() < Level::V0_3 {
+        if age_max.is_zero() || !self.tables.has(Feature::HealthRecords) {
             return;
         }
         // A cluster's id is the time of its creation or restore.

@@ -5,7 +5,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, Level, TerminalNo, TerminalSet,
+    AppId, Audience, Feature, TerminalNo, TerminalSet,
     audit::Act,
     command::{AttributeChange, TerminalChange, ValueChange},
     profile::ProfileChange,
@@ -117,7 +117,7 @@ impl Services {
         let act = caller.routine("terminal.delete", name, Text(&audience));
         let meant = self.resolve_audience(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
-        let takes_pushes = self.tables.level() >= Level::V0_4;
+        let takes_pushes = self.tables.has(Feature::DeferredWork);
         let size = StepSize { terminals: DELETED_AT_ONCE, added: 0, takes_pushes };
         let (deleted, _) = self.in_steps(act, &meant, size, QueueId::Endings(app), "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level, TerminalId,
+    AppId, Feature, TerminalId,
     link::UnbindReason,
     login::{LoginChange, USER_NAME_LEN_MAX},
     owner::{OWNERS_PER_CHANGE_MAX, Owner, PASSWD_REALM},
@@ -39,9 +39,7 @@ impl Services {
                 ));
             }
         };
-        if self.tables.level() < Level::V0_3 {
-            return Err(status::upgrade_unfinished(Level::V0_3, ""));
-        }
+        self.require(Feature::Owners)?;
         self.refuse_bridges(app, [&id].into_iter())?;
         // The row of an id that is not registered would never be removed.
         let is_registered = self.tables.terminal_no(app, &id).is_some_and(|no| no.is_registered());
@@ -56,13 +54,13 @@ impl Services {
         disconnected.map(drop).ok_or_else(|| status::after("the owner is set", &status::presence_unknown()))
     }
 
-    /// Gives owners to those of these terminals that have none. Does nothing below level 8.
+    /// Gives owners to those of these terminals that have none.
     pub(in crate::services) async fn add_owners(
         &self,
         app: AppId,
         mut owners: Vec<(TerminalId, Owner)>,
     ) -> Result<(), Status> {
-        if self.tables.level() < Level::V0_3 {
+        if !self.tables.has(Feature::Owners) {
             return Ok(());
         }
         owners.retain(|(id, _)| self.tables.owner(app, id).is_none());

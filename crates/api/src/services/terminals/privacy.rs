@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, TerminalSet, receipts::StreamCursor, rows::QueueId, user::UserChange,
+    AppId, AppReceipt, Feature, PushId, TerminalSet, receipts::StreamCursor, rows::QueueId, user::UserChange,
 };
 use raft_store::CommandBody;
 use tables::{Applied, FoundPush, PushQuery, Tables, receipts::PageLimits};
@@ -62,9 +62,7 @@ impl Services {
     ) -> Result<admin::UserExport, Status> {
         let (app, name) = self.app_for(caller, &asked.app).await?;
         let user = read_user(asked.user.clone())?;
-        if self.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
-        }
+        self.require(Feature::UserRecords)?;
         self.linearize().await?;
         let place = asked.after.split_once('-').and_then(|(part, number)| Some((part, number.parse().ok()?)));
         match place {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, pin::Pin};
 use bytes::Bytes;
 use cluster_grpc::admin::{self, RegisterStreamResponse, Stop};
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration,
+    AppId, Feature, TerminalId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration,
     rows::QueueId,
 };
 use futures_util::{
@@ -154,7 +154,7 @@ impl Services {
     /// sign out, or whose sessions they may end.
     fn next_command(&self, app: AppId, chunk: &mut Vec<Registration>) -> (Vec<Registration>, TerminalSet) {
         let (mut len, mut changed) = (0, TerminalSet::new());
-        let (mut ending, lists_endings) = (TerminalSet::new(), self.tables.level() >= Level::V0_4);
+        let (mut ending, lists_endings) = (TerminalSet::new(), self.tables.has(Feature::LiveRegistration));
         for Registration { terminal, .. } in &*chunk {
             if changed.len() == COSTLY_CHANGES_MAX {
                 break;

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{self, set_wake_service_request::Account};
 use cluster_proto::{
-    AppId, Level,
+    AppId, Feature,
     wake::{Service, ServiceRow},
 };
 use outbound::webhook::Secret;
@@ -13,7 +13,6 @@ use crate::{
     auth::Caller,
     reason::Reason,
     services::{Services, validate},
-    status,
 };
 
 const ACCOUNT_LEN_MAX: usize = 64 * 1024;
@@ -111,8 +110,8 @@ impl Services {
         }
         let is_new = credentials.uses_node_identity()
             || matches!(credentials, Credentials::Apns { sandbox: Some(_), .. });
-        if is_new && self.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
+        if is_new {
+            self.require(Feature::NativeWakes)?;
         }
         Ok(())
     }

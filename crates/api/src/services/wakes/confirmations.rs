@@ -1,6 +1,6 @@
 //! `Wakes/Confirm`: records what the vendors behind an app's webhook have delivered.
 
-use cluster_proto::{AppId, Level, PushId, TerminalId, wake::WakeChange};
+use cluster_proto::{AppId, Feature, PushId, TerminalId, wake::WakeChange};
 use raft_store::CommandBody;
 use tables::Applied;
 use tonic::Status;
@@ -24,9 +24,7 @@ impl Services {
         if keys.len() > KEYS_MAX {
             return Err(too_much("keys", keys.len(), KEYS_MAX, "keys"));
         }
-        if self.tables.level() < Level::V0_4 {
-            return Err(status::upgrade_unfinished(Level::V0_4, ""));
-        }
+        self.require(Feature::NativeWakes)?;
         let read = |(at, key): (usize, &String)| {
             let why = "expected PUSH/TERMINAL: pass the key that the webhook got";
             parse(key).ok_or_else(|| wrong(Reason::FieldInvalid, &format!("keys[{at}]"), why))

@@ -4,7 +4,7 @@
 //! dispatched like any other.
 
 use cluster_proto::{
-    AppId, Level, TerminalSet,
+    AppId, Feature, TerminalSet,
     bundle::{BUNDLE_BYTES, BUNDLE_LEN_MAX},
     encoded::EncodedMessage,
     link::{Deliver, DirectPush, DirectPushes},
@@ -168,7 +168,7 @@ impl Dispatcher<'_> {
             return Some(Route::Share);
         }
         let Some(node) = node else { return Some(Route::Nowhere) };
-        roster.edges.get(node).filter(|edge| edge.speaks(Level::V0_3))?.live_link().map(Route::Link)
+        roster.edges.get(node).filter(|edge| edge.supports(Feature::Bundles))?.live_link().map(Route::Link)
     }
 
     fn send_direct(&mut self, all: &DirectPushes, unsent: &mut Vec<Unsent>) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Level, NodeId, PushId, TerminalSet,
+    AppId, Feature, NodeId, PushId, TerminalSet,
     link::{Deliver, Mute},
     profile::ProfileDefaults,
     quiet::MINUTE_MS,
@@ -36,7 +36,9 @@ impl Mutes {
     /// Tells an edge which of its terminals in `app` are in quiet hours, and so must get no best-effort copy of `push`.
     /// Must be called right before the push is sent to that edge.
     pub(super) fn send(&mut self, cx: &mut Context, roster: &Roster, node: NodeId, app: AppId, push: PushId) {
-        let Some(edge) = roster.edges.get(node).filter(|edge| edge.speaks(Level::V0_3)) else { return };
+        let Some(edge) = roster.edges.get(node).filter(|edge| edge.supports(Feature::QuietHours)) else {
+            return;
+        };
         let (Some(link), Some(at_edge)) = (edge.live_link(), roster.by_edge().get(&node)) else { return };
         let now_ms = cx.now.wall_ms;
         self.0.retain(|_, checked| now_ms < checked.until_ms);

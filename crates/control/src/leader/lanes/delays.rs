@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, PushId,
+    Feature, PushId,
     link::{PublishOutcome, Published},
 };
 use tables::{Applied, FULL_DELAY_MS_MAX, Refusal};
@@ -37,7 +37,7 @@ pub(super) fn announce<'a>(
         };
         ms.into_iter().for_each(|ms| *by_delay.entry(ms).or_default() |= 1 << index);
     }
-    if !by_delay.is_empty() && edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_4)) {
+    if !by_delay.is_empty() && edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::WhenFull)) {
         // The edge uses only the first delay that it gets for a connection, so send the longest first.
         for (ms, messages) in by_delay.into_iter().rev() {
             let result = Ok(PublishOutcome::Delay { messages, ms });

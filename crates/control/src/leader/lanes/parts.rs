@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level,
+    Feature,
     command::{AcceptBundle, BundlePart},
     link::{Origin, RefuseReason},
 };
@@ -42,7 +42,7 @@ impl Parts {
         let stale = if whole.refused == 0 { 0 } else { stale_bits(&bundle) };
         if ends.is_empty() {
             let has_details =
-                (stale != 0 || !place.predecessors.is_empty()) && cx.tables.level() >= Level::V0_4;
+                (stale != 0 || !place.predecessors.is_empty()) && cx.tables.has(Feature::PublishChains);
             let body = match has_details || !place.options.is_empty() {
                 true => CommandBody::AcceptPart(BundlePart { stale, ..place }, whole),
                 false => CommandBody::AcceptBundle(whole),
@@ -106,7 +106,7 @@ fn stale_bits(bundle: &PublishingBundle) -> u64 {
 /// Returns the positions in `whole.pushes` at which the second and later parts begin.
 fn starts_of_later_parts(cx: &Context, whole: &AcceptBundle) -> Vec<usize> {
     let (mut starts, mut weight) = (Vec::new(), 0);
-    if cx.tables.level() < Level::V0_4 {
+    if !cx.tables.has(Feature::DeferredWork) {
         return starts;
     }
     let (weight_max, mut previous) = (cx.tables.bundle_weight_max(), None);

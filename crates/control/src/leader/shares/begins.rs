@@ -7,7 +7,7 @@
 //! show the step's outcome. If the member's session has ended by then, apply settles the push as sent.
 
 use cluster_proto::{
-    Level, NodeId, PushId, TerminalNo,
+    Feature, NodeId, PushId, TerminalNo,
     link::{ExchangeStep, Receipts, Step},
 };
 use raft_store::{Command, CommandBody};
@@ -36,7 +36,7 @@ impl Shares {
         let mut steps = Vec::with_capacity(receipts.steps.len());
         for step in &receipts.steps {
             steps.push(*step);
-            let Some((push, share)) = share_begun_in(step).filter(|_| cx.tables.level() >= Level::V0_4)
+            let Some((push, share)) = share_begun_in(step).filter(|_| cx.tables.has(Feature::ShareExchanges))
             else {
                 continue;
             };

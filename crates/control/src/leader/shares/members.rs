@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Assignment, DropReason, Level, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    Assignment, DropReason, Feature, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     link::{Deliver, HeldForShare, OutboundStage, Receipt, SharedInFlight},
 };
 use fabric_core::link::Handed;
@@ -331,7 +331,8 @@ impl Shares {
         }
         // An edge of level 9 also sends receipts for pushes that stay pending, at any cluster level. So wait for its
         // receipt instead of guessing which member holds the push.
-        let sends_unacknowledged = roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4));
+        let sends_unacknowledged =
+            roster.edges.get(node).is_some_and(|edge| edge.supports(Feature::ExactOutcomes));
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
         for (push, share) in told {
@@ -510,7 +511,7 @@ impl Shares {
         }
         self.turns.unpause();
         for (held, assignment) in self.turns.end_period() {
-            if let Some(link) = roster.link_speaking(held.member, Level::V0_4) {
+            if let Some(link) = roster.link_supporting(held.member, Feature::ShareCredits) {
                 cx.out.deliver(link, Deliver::Reclaim(held, assignment));
             }
         }
@@ -557,8 +558,8 @@ impl Shares {
         member: TerminalNo,
     ) -> bool {
         self.turns.is_member(member)
-            && cx.tables.level() >= Level::V0_4
-            && roster.link_speaking(member, Level::V0_4).is_some()
+            && cx.tables.has(Feature::ShareExchanges)
+            && roster.link_supporting(member, Feature::ShareExchanges).is_some()
             && (!self.turns.held_with_qos_2(member).is_empty()
                 || cx.tables.memberships(member).into_iter().any(|(_, granted)| granted == Qos::ExactlyOnce))
     }
@@ -650,7 +651,7 @@ impl Shares {
 /// gets a withdrawal instead.
 fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>) -> Deliver {
     let edge = roster.edge_of(held.member).and_then(|node| roster.edges.get(node));
-    match edge.is_some_and(|edge| edge.speaks(Level::V0_3)) {
+    match edge.is_some_and(|edge| edge.supports(Feature::ShareAssignments)) {
         true => Deliver::Reclaim(held, assignment),
         false => Deliver::WithdrawShared(held),
     }
@@ -658,7 +659,8 @@ fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>
 
 /// Returns whether an edge sends a receipt for every push that a closed connection has held for a share.
 fn reports_writes(cx: &Context, roster: &Roster, node: NodeId) -> bool {
-    cx.tables.level() >= Level::V0_4 && roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4))
+    cx.tables.has(Feature::ExactOutcomes)
+        && roster.edges.get(node).is_some_and(|edge| edge.supports(Feature::ExactOutcomes))
 }
 
 /// Returns whether a member's session is persistent. If so, a QoS 2 push is written to it only once its `Begin` is
@@ -674,7 +676,11 @@ fn all_record_exchanges(cx: &Context, share: TerminalNo) -> bool {
 
 /// Returns the outcome of a push whose exchange has ended with a member's session. The member may have the push.
 fn outcome_of_begun(cx: &Context) -> Outcome {
-    if cx.tables.level() >= Level::V0_4 { Outcome::Sent } else { Outcome::Dropped(DropReason::SessionGone) }
+    if cx.tables.has(Feature::ShareExchanges) {
+        Outcome::Sent
+    } else {
+        Outcome::Dropped(DropReason::SessionGone)
+    }
 }
 
 /// Returns a receipt with `outcome` for each pair of push and share in `held` that is still pending.

@@ -17,7 +17,7 @@ mod members;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Assignment, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, SessionId, TerminalNo,
+    Assignment, Feature, LeaderMs, Message, NodeId, Outcome, PushHead, PushId, SessionId, TerminalNo,
     TerminalSet,
     bundle::BUNDLE_BYTES,
     encoded::EncodedMessage,
@@ -202,7 +202,8 @@ impl Shares {
         let Some(given) = self.turns.give(share, push) else { return };
         let delivery = delivery(share, row.head, given);
         // The edge is likely to have the message of a broad push.
-        if let Some(link) = roster.link_speaking(given.member, Level::V0_4).filter(|_| row.is_small)
+        if let Some(link) =
+            roster.link_supporting(given.member, Feature::ShareCredits).filter(|_| row.is_small)
             && let Some(message) = cx.tables.message_within(push, BUNDLE_BYTES)
         {
             let head = self.assign(cx, handed, &delivery);
@@ -223,7 +224,7 @@ impl Shares {
     ) {
         let Some(given) = self.turns.arrived(push.target, push.push) else { return };
         let delivery = delivery(push.target, push.head(), given);
-        match roster.link_speaking(given.member, Level::V0_4) {
+        match roster.link_supporting(given.member, Feature::ShareCredits) {
             Some(link) => {
                 let head = self.assign(cx, handed, &delivery);
                 self.unsent.of_link(cx, link).push_encoded(head, message);
@@ -270,7 +271,7 @@ impl Shares {
         };
         self.flush(cx);
         delivery.message = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX).cloned();
-        if roster.link_speaking(member, Level::V0_3).is_none() {
+        if roster.link_supporting(member, Feature::ShareAssignments).is_none() {
             handed.add_one(push, share);
             return cx.out.deliver(link, Deliver::Shared(delivery));
         }

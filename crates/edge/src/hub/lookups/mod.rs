@@ -10,7 +10,7 @@ mod values;
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    AppId, Level, PushId, TerminalNo,
+    AppId, Feature, PushId, TerminalNo,
     link::{LOOKUP_IDS_MAX, Lookup, LookupReply, PushMetadata, RefuseReason, SessionRequestBody},
 };
 
@@ -103,7 +103,7 @@ impl Lookups {
         self.profiles.send(link);
         self.values.send(link);
         let Some(watch) = &mut self.watch else { return };
-        if !link.machine.is_live() || !link.speaks(Level::V0_3) {
+        if !link.machine.is_live() || !link.supports(Feature::Recalls) {
             return;
         }
         let mut request = |lookup| link.machine.request(SessionRequestBody::Lookup(lookup));

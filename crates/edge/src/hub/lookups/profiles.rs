@@ -3,7 +3,7 @@
 //! Only one batch is in flight at a time. That keeps a terminal's reports in order, and bounds an edge's log writes.
 
 use cluster_proto::{
-    AppId, Level, TerminalNo,
+    AppId, Feature, TerminalNo,
     link::{Lookup, PublishOutcome, RefuseReason, SessionRequestBody},
 };
 
@@ -39,7 +39,7 @@ impl Profiles {
 
     pub(in crate::hub) fn add(&mut self, cx: &mut Context, link: &Link, report: ProfileReport) {
         let ProfileReport { conn, request, .. } = report;
-        let result = if !link.shared.has_level_8() {
+        let result = if !link.shared.cluster_has(Feature::Profiles) {
             // An error would disconnect an MQTT 3 client again and again.
             Ok(PublishOutcome::NoSubscribers)
         } else if self.queue.admit(cx.now_ms, report) {
@@ -65,7 +65,7 @@ impl Profiles {
         }
         if let Some(first) = self.batch.first()
             && link.machine.is_live()
-            && link.speaks(Level::V0_3)
+            && link.supports(Feature::Profiles)
         {
             let reports = self.batch.iter().map(|report| (report.no, report.change.clone())).collect();
             link.machine.request(SessionRequestBody::Lookup(Lookup::Profiles(first.app, reports)));

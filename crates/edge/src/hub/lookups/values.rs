@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use cluster_proto::{
-    AppId, Level, TerminalNo,
+    AppId, Feature, TerminalNo,
     link::{Lookup, SessionRequestBody},
 };
 
@@ -50,7 +50,7 @@ impl Values {
     pub(super) fn send(&mut self, link: &mut Link) {
         while self.under_way.len() < UNDER_WAY_MAX
             && link.machine.is_live()
-            && link.speaks(Level::V0_4)
+            && link.supports(Feature::Templates)
             && let Some(batch) = self.queue.next_batch()
         {
             let items = batch.iter().map(|request| (request.no, request.push)).collect();

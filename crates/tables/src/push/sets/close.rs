@@ -1,7 +1,7 @@
 //! Writes the row of a new or changed push, and settles the push once nothing is pending.
 
 use cluster_proto::{
-    Level, PushId, State,
+    Feature, PushId, State,
     rows::{AudienceFilterRow, AudienceRow, Sender},
 };
 
@@ -110,6 +110,6 @@ impl PushSets {
 
 /// Returns the sender of a push that is not stored in a bundle.
 pub(crate) fn sender_of_row(txn: &Txn<'_>, id: PushId) -> Result<Sender, StoreError> {
-    let is_published = txn.level() >= Level::V0_3 && txn.get(&keys::published(id))?.is_some();
+    let is_published = txn.has(Feature::PublishTtl) && txn.get(&keys::published(id))?.is_some();
     Ok(if is_published { Sender::Terminal } else { Sender::BackEnd })
 }

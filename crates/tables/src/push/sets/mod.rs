@@ -18,7 +18,7 @@ mod withdraw;
 pub(crate) mod written;
 
 use cluster_proto::{
-    Level, PushId,
+    Feature, PushId,
     rows::{AudienceRow, PushRow, Slice, WaveRow},
 };
 
@@ -62,7 +62,7 @@ pub(crate) enum Home {
 impl Home {
     /// Returns whether a new push keeps its [attributes](crate::storage::bundle::Attributes) in its bundle.
     pub(super) fn has_attributes(self, txn: &Txn<'_>) -> bool {
-        self != Self::Row && txn.level() >= Level::V0_4
+        self != Self::Row && txn.has(Feature::BundleOptions)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Stores which terminals of a push its audience names by alias. They lose the push when their user leaves.
 
-use cluster_proto::{Level, PushId, TerminalSet};
+use cluster_proto::{Feature, PushId, TerminalSet};
 
 use super::{Home, PushSets};
 use crate::{
@@ -25,7 +25,7 @@ pub(in crate::push) enum Place {
 
 impl Place {
     pub(in crate::push) fn of(txn: &Txn<'_>, home: Home, audience: &Resolved) -> Self {
-        if audience.personal.is_empty() || txn.level() < Level::V0_2 {
+        if audience.personal.is_empty() || !txn.has(Feature::PersonalPushes) {
             Self::Nowhere
         } else if home.has_attributes(txn) && audience.personal.len() == audience.len() {
             Self::Bundle

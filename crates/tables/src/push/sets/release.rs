@@ -1,7 +1,7 @@
 //! The release of a push: which terminals its waves contain, and its phase.
 
 use cluster_proto::{
-    Level, PushId, State, TerminalNo,
+    Feature, PushId, State, TerminalNo,
     rows::{AudienceRow, ReleasePhase, Slice},
 };
 use roaring::RoaringBitmap;
@@ -98,7 +98,7 @@ impl PushSets {
     pub(super) fn stop_release(&mut self, txn: &mut Txn<'_>) {
         let Some(release) = self.row.release else { return };
         if matches!(release.phase, ReleasePhase::Halted(_)) {
-            if txn.level() < Level::V0_4 {
+            if !txn.has(Feature::ReleaseRecords) {
                 txn.delete(keys::halted(self.id));
             }
         } else if release.phase != ReleasePhase::Done {
@@ -109,7 +109,7 @@ impl PushSets {
     /// Removes a recalled or purged push from the queue of halted pushes, if it is there.
     pub(crate) fn forget_halt(&self, txn: &mut Txn<'_>) {
         let is_halted = self.row.release.is_some_and(|it| matches!(it.phase, ReleasePhase::Halted(_)));
-        if is_halted && txn.level() >= Level::V0_4 {
+        if is_halted && txn.has(Feature::ReleaseRecords) {
             txn.delete(keys::halted(self.id));
         }
     }
@@ -119,7 +119,7 @@ impl PushSets {
         let Some(release) = &mut self.row.release else { return };
         if release.phase == ReleasePhase::Waiting {
             txn.delete_timer(self.row.app, keys::release_due(release.due_ms, self.id));
-        } else if release.phase == ReleasePhase::Held && txn.level() >= Level::V0_3 {
+        } else if release.phase == ReleasePhase::Held && txn.has(Feature::ReleaseControl) {
             txn.delete(keys::release_held(self.id));
         }
         release.phase = phase;

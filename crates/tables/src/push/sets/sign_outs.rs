@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    Level, TerminalNo,
+    Feature, TerminalNo,
     rows::{Cause, CutOffCount, QueueId, WorkRow},
 };
 use roaring::RoaringBitmap;
@@ -102,7 +102,7 @@ pub(crate) fn start_count(txn: &mut Txn<'_>, no: TerminalNo, taken: Option<u64>)
     let key = keys::taken_in_steps(no);
     match taken {
         Some(taken) => txn.put(key, &taken),
-        None if txn.level() >= Level::V0_4 && txn.get(&key)?.is_some() => txn.delete(key),
+        None if txn.has(Feature::DeferredWork) && txn.get(&key)?.is_some() => txn.delete(key),
         None => {}
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Numbers an app's aliases, counts their devices, and lists them.
 
-use cluster_proto::{AppId, Level, rows::AliasRow};
+use cluster_proto::{AppId, Feature, rows::AliasRow};
 
 use super::column::NO_USER;
 use crate::{
@@ -37,7 +37,7 @@ impl Tables {
             }
             // An incomplete index may have counted only some of the alias's terminals.
             let is_complete =
-                view.agreed.level >= Level::V0_3 && view.get(&keys::first_unindexed())?.is_none();
+                view.agreed.level.has(Feature::UserIndex) && view.get(&keys::first_unindexed())?.is_none();
             let row = is_complete.then(|| read::<AliasRow>(view, &keys::alias(app, alias)));
             Ok(row.transpose()?.map(|row| row.map_or(0, |row| row.devices)))
         })

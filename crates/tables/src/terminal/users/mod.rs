@@ -9,7 +9,7 @@ pub(crate) mod column;
 pub(crate) mod history;
 
 use cluster_proto::{
-    AppId, Level, PushId, TerminalNo,
+    AppId, Feature, PushId, TerminalNo,
     event::EventCount,
     rows::{FormerUser, TerminalRow},
 };
@@ -69,7 +69,7 @@ impl Tables {
 /// Returns whether the index has every alias.
 pub(crate) fn is_complete(tables: &impl Read) -> Result<bool, StoreError> {
     let level = read::<u32>(tables, &keys::format())?.unwrap_or(0);
-    Ok(level >= Level::V0_3.number() && tables.get(&keys::first_unindexed())?.is_none())
+    Ok(level >= Feature::UserIndex.level().number() && tables.get(&keys::first_unindexed())?.is_none())
 }
 
 /// Updates the index for a terminal that is registered, changed or deleted.
@@ -80,7 +80,7 @@ pub(super) fn follow(
     before: Option<&str>,
     after: Option<&str>,
 ) -> Result<(), StoreError> {
-    if before == after || txn.level() < Level::V0_3 {
+    if before == after || !txn.has(Feature::UserIndex) {
         return Ok(());
     }
     if let Some(alias) = before {
@@ -88,7 +88,7 @@ pub(super) fn follow(
         if user != column::NO_USER && app::exists(txn, app)? {
             history::record(txn, no, &FormerUser { app, user, alias: alias.to_owned() })?;
         }
-        if txn.level() >= Level::V0_4
+        if txn.has(Feature::UserRecords)
             && let Some(events) = txn.read::<EventCount>(&keys::event_count(app))?
         {
             txn.put(keys::last_event_of_former_user(no), &events.last);
@@ -179,7 +179,7 @@ fn index_from(txn: &mut Txn<'_>, first: TerminalNo, limit: usize) -> Result<(), 
 
 /// Removes up to `limit` changes of user of a deleted app whose terminals are gone, and returns how many it removed.
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
-    if txn.level() < Level::V0_3 {
+    if !txn.has(Feature::UserIndex) {
         return Ok(0);
     }
     txn.delete(keys::last_user_no(app));

@@ -4,7 +4,7 @@
 //! without changing the index.
 
 use cluster_proto::{
-    AppId, Level, TerminalNo,
+    AppId, Feature, TerminalNo,
     rows::{QueueId, TerminalRow, Work},
     wake::{AddressKind, AddressRow, Service},
 };
@@ -49,7 +49,7 @@ pub(super) fn follow(
     row: &AddressRow,
     is_stored: bool,
 ) -> Result<(), StoreError> {
-    if txn.level() < Level::V0_4 {
+    if !txn.has(Feature::DeviceImport) {
         return Ok(());
     }
     let target = &row.address.target;
@@ -100,7 +100,8 @@ pub(crate) fn of_kind(
 /// Returns whether the index has every address. It always has the native ones.
 pub(crate) fn is_complete(tables: &impl Read) -> Result<bool, StoreError> {
     let level = read::<u32>(tables, &keys::format())?.unwrap_or(0);
-    Ok(level >= Level::V0_4.number() && deferred::ordinals(tables, QueueId::Addresses)?.is_empty())
+    let is_indexed = level >= Feature::DeviceImport.level().number();
+    Ok(is_indexed && deferred::ordinals(tables, QueueId::Addresses)?.is_empty())
 }
 
 /// Begins to index the existing addresses. Must be called when the cluster reaches level 9.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use cluster_grpc::admin;
 use cluster_proto::{
-    Level,
+    Feature,
     settings::{CLIENT_AUTH, CLIENT_CA, SharedSettings},
 };
 use serde_json::{Map, Value, json};
@@ -63,14 +63,11 @@ pub(in crate::cli) fn parse_publish_ttl(text: &str) -> Result<Duration, String> 
 
 /// Changes the settings that are given, and then prints all of them.
 pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require_level_8(
-        &[("--publish-ttl", args.publish_ttl.is_some()), ("--strict-apps", args.strict_apps.is_some())],
-        client,
-    )
-    .await?;
+    level::require(Feature::PublishTtl, &[("--publish-ttl", args.publish_ttl.is_some())], client).await?;
+    level::require(Feature::StrictApps, &[("--strict-apps", args.strict_apps.is_some())], client).await?;
     let change = args.into_proto()?;
     let is_shared = !(change.values.is_empty() && change.reset.is_empty());
-    level::require(Level::V0_4, &[("this setting", is_shared)], client).await?;
+    level::require(Feature::SharedSettings, &[("this setting", is_shared)], client).await?;
     let changed: Vec<String> = change.values.keys().chain(&change.reset).cloned().collect();
     let reset = change.reset.clone();
     let settings = if change == admin::ClusterSettings::default() {

@@ -13,7 +13,7 @@ mod send;
 use std::{fs, path::PathBuf, time::UNIX_EPOCH};
 
 use clap::{Args, ValueEnum};
-use cluster_proto::Audience;
+use cluster_proto::{Audience, Feature};
 use fabric_core::audience;
 use serde::Serialize;
 
@@ -153,11 +153,13 @@ pub(super) async fn run(mut args: ImportArgs, client: &mut Client, out: &mut Out
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let mut plan = Plan::new(found, users, is_wanted, args.sessions, now_s).map_err(Failure::Refused)?;
     plan.access.keeps_rules = args.keep_rules;
-    level::require_level_8(&[("--resubscribe", args.sessions.resubscribe)], client).await?;
-    if plan.terminals.iter().any(|terminal| !terminal.user.is_empty()) && !level::has_level_8(client).await? {
+    level::require(Feature::ImportOptions, &[("--resubscribe", args.sessions.resubscribe)], client).await?;
+    if plan.terminals.iter().any(|terminal| !terminal.user.is_empty())
+        && !level::has(Feature::Owners, client).await?
+    {
         plan.leave_out_owners();
     }
-    if plan.has_large_retained() && !level::has_level_9(client).await? {
+    if plan.has_large_retained() && !level::has(Feature::LargeMessages, client).await? {
         plan.leave_out_large_retained();
     }
     let wait = bridges::Wait::prepare(!args.no_bridge_wait, &plan.terminals, client).await?;

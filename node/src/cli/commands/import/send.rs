@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use api::reason::Reason;
 use cluster_grpc::admin;
-use cluster_proto::{Audience, limits::OWED_PER_TERMINAL_MAX};
+use cluster_proto::{Audience, Feature, limits::OWED_PER_TERMINAL_MAX};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Response};
@@ -113,7 +113,7 @@ pub(super) async fn send(
 
 /// mosquitto and EMQX keep the connection of a device that publishes what their rules deny, and devices rely on that.
 async fn drop_denied_publishes(report: &mut Report, client: &mut Client) -> Result<(), Failure> {
-    if !level::has_level_8(client).await? {
+    if !level::has(Feature::DeniedPublish, client).await? {
         let sentence = "A device that publishes to a denied topic is disconnected. Once every control node has 0.3.0, \
                         run `carillon app update NAME --denied-publish drop`.";
         report.left_out.push(sentence.to_owned());

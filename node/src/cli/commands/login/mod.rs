@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use cluster_grpc::admin::{self, login::Method};
+use cluster_proto::Feature;
 use rustls::pki_types::{CertificateRevocationListDer, pem::PemObject as _};
 use serde_json::{Value, json};
 
@@ -66,8 +67,12 @@ pub(super) async fn run(command: LoginCommand, client: &mut Client, out: &mut Ou
         LoginCommand::Rules { command } => return rules::run(command, client, out).await,
         LoginCommand::Add { method } => {
             let request = method.request(&client.app)?;
-            level::require_level_8(&request.login.as_ref().map(newer_options).unwrap_or_default(), client)
-                .await?;
+            level::require(
+                Feature::LoginOptions,
+                &request.login.as_ref().map(newer_options).unwrap_or_default(),
+                client,
+            )
+            .await?;
             // Adding a step twice fails, but replacing one twice is harmless.
             let repeat = if request.replace { Repeat::Same } else { Repeat::Never };
             client.call(request, rpc!(logins.add).with_repeat(repeat)).await?

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cluster_grpc::admin;
+use cluster_proto::Feature;
 use serde::Serialize;
 use serde_json::json;
 
@@ -84,7 +85,7 @@ pub(super) async fn run(args: PushArgs, client: &mut Client, out: &mut Out) -> R
 }
 
 async fn dry_run(args: PushOptions, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require_level_8(&[("--category", args.category.is_some())], client).await?;
+    level::require(Feature::UserPushOptions, &[("--category", args.category.is_some())], client).await?;
     let mut request = admin::DryRunRequest {
         app: client.app.clone(),
         audience: args.to.clone(),

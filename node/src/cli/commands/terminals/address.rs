@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use cluster_grpc::admin::{self, set_wake_address_request::Address};
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde::Serialize;
 use serde_json::json;
 
@@ -89,7 +89,7 @@ pub(super) async fn run(args: AddressArgs, client: &mut Client, out: &mut Out) -
         return out.result(&json!({ "terminal": id }), || format!("terminal {id} has no wake address"));
     }
     level::require(
-        Level::V0_4,
+        Feature::NativeWakes,
         &[("--native", args.native.is_some()), ("--webhook", args.webhook.is_some())],
         client,
     )

@@ -4,7 +4,7 @@ use std::{io::Write as _, path::PathBuf};
 
 use clap::Args;
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde_json::json;
 
 use crate::{
@@ -40,7 +40,7 @@ pub(super) async fn run(
             "--out needs a file, because the export has the keys of all devices".to_owned(),
         ));
     }
-    level::require(Level::V0_4, &[("terminal export", true)], client).await?;
+    level::require(Feature::DeviceImport, &[("terminal export", true)], client).await?;
     let mut file = PrivateFile::create(&path)?;
     let progress = Progress::start("exporting");
     let mut request = admin::ExportDevicesRequest { app: client.app.clone(), after: String::new() };

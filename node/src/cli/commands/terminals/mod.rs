@@ -13,7 +13,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Subcommand;
 use cluster_grpc::admin;
-use cluster_proto::Audience;
+use cluster_proto::{Audience, Feature};
 use fabric_core::audience;
 use serde_json::json;
 
@@ -330,9 +330,9 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
 }
 
 async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require_level_8(&[("--merge-tags", terminal.merge_tags)], client).await?;
+    level::require(Feature::Profiles, &[("--merge-tags", terminal.merge_tags)], client).await?;
     if !terminal.tag_lists.is_empty() {
-        level::require_level_7("--list-tag", client).await?;
+        level::require(Feature::ListTags, &[("--list-tag", true)], client).await?;
     }
     let id = terminal.id.clone();
     let request = admin::RegisterRequest { app: client.app.clone(), terminals: vec![terminal] };
@@ -350,7 +350,7 @@ async fn update(
     out: &mut Out,
 ) -> Result<(), Failure> {
     if !request.add_values.is_empty() || !request.remove_values.is_empty() {
-        level::require_level_7("--add-tag or --drop-tag", client).await?;
+        level::require(Feature::ListTags, &[("--add-tag or --drop-tag", true)], client).await?;
     }
     let admin::UpdateTerminalsResponse { changed, left, warnings } =
         client.call(request, rpc!(terminals.update)).await?;

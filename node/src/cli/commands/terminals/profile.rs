@@ -1,6 +1,7 @@
 //! The options and the output for a terminal's language, time zone and quiet hours.
 
 use cluster_grpc::admin;
+use cluster_proto::Feature;
 use serde::Serialize;
 
 use crate::cli::{
@@ -30,7 +31,7 @@ impl ProfileArgs {
             ("--time-zone", self.time_zone.is_some()),
             ("--quiet-hours", self.quiet_hours.is_some()),
         ];
-        level::require_level_8(&options, client).await.map(|()| self)
+        level::require(Feature::Profiles, &options, client).await.map(|()| self)
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use cluster_grpc::admin;
+use cluster_proto::Feature;
 use futures_util::stream;
 use serde_json::json;
 use tonic::Request;
@@ -65,7 +66,7 @@ pub(super) async fn register_all(
     ));
     let newer =
         [("--merge-tags", options.merge_tags), ("a language, time zone or quiet hours", has_profiles)];
-    level::require_level_8(&newer, client).await?;
+    level::require(Feature::Profiles, &newer, client).await?;
     progress.step("sending");
     let start_count = &|| progress.counter(Some(total as u64), Unit::Items("terminals"));
     let sent = (file.to_path_buf(), client.app.clone());

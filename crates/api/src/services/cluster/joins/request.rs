@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_grpc::admin;
-use cluster_proto::{Level, NodeId, join::CLOCK_SKEW_MAX_MS, link::NodeAddresses};
+use cluster_proto::{Feature, Level, NodeId, join::CLOCK_SKEW_MAX_MS, link::NodeAddresses};
 use http::uri::Authority;
 use net::{Roles, join_token::JoinToken, pki};
 use raft_store::Member;
@@ -60,7 +60,11 @@ impl Joiner {
                 skew_ms / 1_000
             )));
         }
-        let level = if self.roles.control { Some(level) } else { has_guard.then_some(Level::V0_4) };
+        let level = if self.roles.control {
+            Some(level)
+        } else {
+            has_guard.then_some(Feature::SharedSettings.level())
+        };
         if let Some(level) = level.filter(|level| self.level < level.number()) {
             return Err(Reason::JoinRefused.status(format!(
                 "the cluster needs release {} or a later one: install it on this machine, and repeat the command",

@@ -11,7 +11,7 @@ use std::{
 
 use clap::Args;
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::Feature;
 use serde::Serialize;
 
 use self::{
@@ -129,7 +129,7 @@ pub(super) async fn run(
     if *devices == 0 && !left_out.contains_key(UNREACHABLE) {
         return Err(Failure::Refused("no row has a device that can be imported".to_owned()));
     }
-    level::require(Level::V0_4, &[("an import of devices", true)], client).await?;
+    level::require(Feature::DeviceImport, &[("an import of devices", true)], client).await?;
     // A token that may only import cannot list the services.
     if let Ok(settings) =
         client.call(admin::ListWakeServicesRequest { app: client.app.clone() }, rpc!(wakes.list)).await
