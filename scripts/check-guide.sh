@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The commands of docs/start/quickstart.md work as printed: every fenced `sh` block, in order, in one shell, in an empty directory,
-# with carillon from target/ (debug, or PROFILE=release) first in the path. The first command that fails ends
-# it with its line in the guide. Where the kernel allows, all of it runs in a network of its own, so that the ports of
-# the guide are free; otherwise they must be, and those that are taken are named.
+# The commands of docs/start/quickstart.md, and of every section "Try it" in docs/, work as printed. Each section runs after the
+# quickstart, in one shell and an empty directory, with carillon from target/ (debug, or PROFILE=release) first in the path.
+# The first command that fails ends the check with the line of its block. Where the kernel allows, each run has a network of
+# its own, so that the ports of the guide are free; otherwise they must be, and those that are taken are named.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-guide=$PWD/docs/start/quickstart.md
+pages=$(grep -rlx --include='*.md' '## Try it' docs | sort)
 limit_s=${LIMIT_S:-300}
 
 # Which of these ports something listens on. (In /proc/net 0A is a TCP socket that listens, 07 any UDP socket.)
@@ -26,12 +26,10 @@ for needed in curl jq mosquitto_sub mosquitto_pub; do
 done
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/carillon-guide.XXXXXX")
-mkdir "$work/bin" "$work/run"
+mkdir "$work/bin"
 ln -s "$carillon" "$work/bin/carillon"
 
-scripts/as-printed.sh "$guide" >"$work/guide.sh"
-
-run=(env "PATH=$work/bin:$PATH" bash "$work/guide.sh")
+run=(env "PATH=$work/bin:$PATH" bash guide.sh)
 if unshare --user --map-root-user --net --pid --fork --kill-child sh -c 'ip link set lo up' 2>/dev/null; then
   run=(unshare --user --map-root-user --net --pid --fork --kill-child sh -c 'ip link set lo up && exec "$@"' sh "${run[@]}")
 else
@@ -44,12 +42,12 @@ else
     exit 1
   fi
 fi
-# A shell without the settings of whoever runs this.
-cd "$work/run"
-if env -u CARILLON_API -u CARILLON_TOKEN -u CARILLON_APP -u CARILLON_CA -u CARILLON_CONTEXT CARILLON_CONTEXTS= timeout "$limit_s" "${run[@]}"; then
-  rm -rf "$work"
-  echo "guide: every command works as printed"
-else
-  echo "guide: failed; everything is kept in $work" >&2
-  exit 1
-fi
+for page in $pages; do
+  mkdir -p "$work/$page"
+  scripts/as-printed.sh docs/start/quickstart.md "$page" >"$work/$page/guide.sh"
+  # A shell without the settings of whoever runs this.
+  env -C "$work/$page" -u CARILLON_API -u CARILLON_TOKEN -u CARILLON_APP -u CARILLON_CA -u CARILLON_CONTEXT CARILLON_CONTEXTS= \
+    timeout "$limit_s" "${run[@]}" || { echo "guide: failed; everything is kept in $work/$page" >&2; exit 1; }
+done
+rm -rf "$work"
+echo "guide: every command works as printed"
