@@ -1,114 +1,45 @@
 //! Tests API tokens, signing keys and the audit log with the command line and curl, on three control nodes and an edge.
 
 use std::{
-    fs,
     io::Read as _,
     net::{TcpListener, TcpStream},
     process::{Command, Output, Stdio},
     thread,
-    time::{Duration, UNIX_EPOCH},
+    time::UNIX_EPOCH,
 };
 
 use harness::{
-    V5,
-    build::Connect,
     client::Client,
-    cluster::{Cluster, Listeners, Setup, find_binary},
     eventually,
-    nodes::{EDGE, Nodes},
-    server::{scratch, server},
+    site::{EDGE, Site, dev},
 };
 use serde_json::Value;
-use tokio::runtime::Runtime;
 
-/// A cluster, and where its nodes are called.
-struct Site {
-    nodes: Nodes,
-    apis: Vec<u16>,
-    certs: String,
+fn start() -> Site {
+    let site = Site::with(3, 1).anonymous().start();
+    site.wait_for_level();
+    site
 }
 
-impl Site {
-    fn start() -> Self {
-        let nodes = Nodes::start(Listeners { anonymous: true, websocket: false });
-        let (apis, certs) = places(&nodes.steady());
-        let site = Self { nodes, apis, certs };
-        eventually("the level is reached", || site.nodes.run(&["key", "list"]).status.success());
-        site
-    }
-
-    /// `carillon LINE` at one node, with this token or else as an operator.
-    fn command(&self, node: u64, token: Option<&str>, line: &str) -> Command {
-        let mut command = Command::new(find_binary().unwrap());
-        command.args(line.split(' ')).arg("--api").arg(format!("127.0.0.1:{}", self.apis[node as usize - 1]));
-        command.args(["--ca", &format!("{}/ca.pem", self.certs)]);
-        let [cert, key] = ["pem", "key"].map(|kind| format!("{}/operator.{kind}", self.certs));
-        match token {
-            Some(token) => command.args(["--token", token]),
-            None => command.args(["--cert", &cert, "--key", &key]),
-        };
-        command
-    }
-
-    fn with(&self, node: u64, token: &str, line: &str) -> Output {
-        self.command(node, Some(token), line).output().unwrap()
-    }
-
-    /// As the administrator, through the edge.
-    fn text(&self, line: &str) -> String {
-        self.nodes.command(&line.split(' ').collect::<Vec<_>>()).trim().to_owned()
-    }
-
-    fn json(&self, line: &str) -> Value {
-        serde_json::from_str(&self.text(&format!("{line} --json"))).unwrap()
-    }
-
-    fn refused(&self, line: &str) -> String {
-        self.nodes.refused(&line.split(' ').collect::<Vec<_>>())
-    }
-
-    fn leader(&self) -> u64 {
-        self.json("cluster status")["leader"].as_u64().unwrap()
-    }
-
-    fn listed(&self, name: &str) -> Value {
-        let list = self.json("token list");
-        list["tokens"].as_array().unwrap().iter().find(|token| token["name"] == name).unwrap().clone()
-    }
-
-    fn credential(&self, terminal: &str) -> Connect {
-        let answer = self.json(&format!("terminal credential {terminal}"));
-        Connect::new(V5, terminal).login("default", answer["token"].as_str().unwrap())
-    }
-
-    /// From 127.0.0.7, which no node has.
-    fn curl(&self, node: u64, token: &str, path: &str, more: &[&str]) -> Value {
-        let port = self.apis[node as usize - 1];
-        let mut curl = Command::new("curl");
-        curl.args(["-sS", "--noproxy", "*", "--interface", "127.0.0.7", "--oauth2-bearer", token]).args(more);
-        curl.args([
-            "--cacert",
-            &format!("{}/ca.pem", self.certs),
-            "--resolve",
-            &format!("carillon:{port}:127.0.0.1"),
-        ]);
-        let output = curl.arg(format!("https://carillon:{port}/v1/{path}")).output().unwrap();
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
-    }
+/// Returns the entry of `token list` with this name.
+fn listed(site: &Site, name: &str) -> Value {
+    let list = site.json("token list");
+    list["tokens"].as_array().unwrap().iter().find(|token| token["name"] == name).unwrap().clone()
 }
 
-fn places(cluster: &Cluster) -> (Vec<u16>, String) {
-    let certs = cluster.nodes[0].data_dir().parent().unwrap().with_file_name("certs");
-    (cluster.nodes.iter().map(|node| node.ports.api).collect(), certs.display().to_string())
+/// Calls the edge from 127.0.0.7, which no node has.
+fn curl(site: &Site, token: &str, path: &str, more: &[&str]) -> Value {
+    let port = site.api(EDGE).port();
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--noproxy", "*", "--interface", "127.0.0.7", "--oauth2-bearer", token]).args(more);
+    curl.args(["--cacert", "certs/ca.pem", "--resolve", &format!("carillon:{port}:127.0.0.1")]);
+    let output =
+        curl.arg(format!("https://carillon:{port}/v1/{path}")).current_dir(&site.dir).output().unwrap();
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
 }
 
 #[track_caller]
-fn assert_done(output: &Output) {
-    assert!(output.status.success(), "{output:?}");
-}
-
-#[track_caller]
-fn assert_refused(output: &Output, reason: &str) {
+fn assert_denied(output: &Output, reason: &str) {
     assert!(
         output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(reason),
         "{output:?}"
@@ -117,128 +48,126 @@ fn assert_refused(output: &Output, reason: &str) {
 
 #[test]
 fn a_revoked_token_is_refused_by_every_node_also_by_one_that_was_away() {
-    let site = Site::start();
+    let mut site = start();
     let [leaked, other] =
-        ["list", "ops"].map(|name| site.text(&format!("token {name} --scope admin --all-apps")));
+        ["list", "ops"].map(|name| site.ok(&format!("token {name} --scope admin --all-apps")));
     let leader = site.leader();
     let (away, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    assert_eq!(site.listed("list")["last_used"], 0);
+    assert_eq!(listed(&site, "list")["last_used"], 0);
     eventually("a use that a follower answered is listed", || {
-        assert_done(&site.with(away, &leaked, "cluster status --local"));
-        site.listed("list")["last_used"] != 0
+        site.at(away).with_token(&leaked).ok("cluster status --local");
+        listed(&site, "list")["last_used"] != 0
     });
-    assert_refused(&site.with(EDGE, &leaked, "token revoke list"), "issue another one");
+    assert_denied(&site.with_token(&leaked).run("token revoke list"), "issue another one");
     // If the cluster was bootstrapped before it reached the level, there may be tokens that no list shows.
-    let typo = site.nodes.run(&["token", "revoke", "lsit"]);
+    let typo = site.run("token revoke lsit");
     assert!(
         ["TOKEN_NOT_FOUND", "no token named"].iter().any(|says| format!("{typo:?}").contains(says)),
         "{typo:?}"
     );
 
-    let mut stream = site.command(EDGE, Some(&leaked), "receipts --follow --json");
+    let mut stream = site.with_token(&leaked).command("receipts --follow --json");
     let mut stream = stream.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     stream.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, format!("{leaked}\r\n")).unwrap();
-    let mut alone = site.nodes.alone();
-    alone.kill(away);
-    assert_eq!(site.json(&format!("token revoke --file {}", file.path().display()))["revoked"], 1);
+    let file = site.file("leaked", &format!("{}\r\n", leaked.trim()));
+    site.kill(away);
+    assert_eq!(site.json(&format!("token revoke --file {file}"))["revoked"], 1);
     for node in [leader, third, EDGE] {
-        assert_refused(&site.with(node, &leaked, "app list"), "TOKEN_REVOKED");
+        assert_denied(&site.at(node).with_token(&leaked).run("app list"), "TOKEN_REVOKED");
     }
-    assert_refused(&stream.wait_with_output().unwrap(), "TOKEN_REVOKED");
+    assert_denied(&stream.wait_with_output().unwrap(), "TOKEN_REVOKED");
 
     // Without a majority the edge knows by itself, and the status is still to be had.
-    alone.kill(leader);
-    assert_refused(&site.with(EDGE, &leaked, "app list"), "TOKEN_REVOKED");
-    assert_refused(&site.with(third, &leaked, "cluster status"), "TOKEN_REVOKED");
-    assert_done(&site.with(third, &other, "cluster status --local"));
-    alone.begin(away);
+    site.kill(leader);
+    assert_denied(&site.with_token(&leaked).run("app list"), "TOKEN_REVOKED");
+    assert_denied(&site.at(third).with_token(&leaked).run("cluster status"), "TOKEN_REVOKED");
+    site.at(third).with_token(&other).ok("cluster status --local");
+    site.launch(away);
     eventually("the node that was away answers", || {
-        let output = site.with(away, &leaked, "cluster status --local");
+        let output = site.at(away).with_token(&leaked).run("cluster status --local");
         assert!(!output.status.success(), "it has served a revoked token");
         String::from_utf8_lossy(&output.stderr).contains("TOKEN_REVOKED")
     });
-    drop(alone);
-    assert_eq!(site.listed("list")["revoked"], true);
+    site.heal();
+    assert_eq!(listed(&site, "list")["revoked"], true);
 }
 
 #[test]
 fn a_rotation_refuses_nobody_and_a_retired_key_voids_what_it_signed() {
-    let site = Site::start();
+    let site = start();
     let key = |token: &Value| token["key"].as_str().unwrap().to_owned();
-    let old_key = key(&site.listed("admin"));
-    let (old, old_token) = (site.credential("old"), site.text("token before --scope read"));
-    assert!(site.refused(&format!("key retire {old_key} --confirm")).contains("KEY_IN_USE"));
+    let old_key = key(&listed(&site, "admin"));
+    let (old, old_token) = (site.login("old"), site.ok("token before --scope read"));
+    site.refuses(&format!("key retire {old_key} --confirm"), "KEY_IN_USE");
     thread::scope(|scope| {
         let rotation = scope.spawn(|| site.json("key rotate"));
         let mut is_last = false;
         while !std::mem::replace(&mut is_last, rotation.is_finished()) {
-            let (credential, token) = (site.credential("tv"), site.text("token during --scope read"));
+            let (credential, token) = (site.login("tv"), site.ok("token during --scope read"));
             for node in 1..=EDGE {
                 for connect in [&credential, &old] {
-                    assert_eq!(Client::ask(site.nodes.mqtt(node), connect).1.reason, 0);
+                    assert_eq!(site.connack(node, connect), 0);
                 }
-                assert_done(&site.with(node, &token, "app list"));
+                site.at(node).with_token(&token).ok("app list");
             }
         }
     });
-    assert_done(&site.with(EDGE, &old_token, "app list"));
-    let own = site.text("token after --scope admin --all-apps");
-    assert_ne!(key(&site.listed("after")), old_key);
+    site.with_token(&old_token).ok("app list");
+    let own = site.ok("token after --scope admin --all-apps");
+    assert_ne!(key(&listed(&site, "after")), old_key);
 
-    let [mut before, mut after] =
-        [&old, &site.credential("new")].map(|connect| Client::open_with(site.nodes.mqtt(EDGE), connect).0);
-    assert!(site.refused(&format!("key retire {old_key} --confirm")).contains("TOKEN_IN_USE"));
-    assert_refused(&site.with(EDGE, &own, &format!("key retire {old_key}")), "every terminal credential");
-    assert_done(&site.with(EDGE, &own, &format!("key retire {old_key} --confirm")));
+    let [mut before, mut after] = [&old, &site.login("new")].map(|connect| site.connect(EDGE, connect));
+    site.refuses(&format!("key retire {old_key} --confirm"), "TOKEN_IN_USE");
+    assert_denied(&site.with_token(&own).run(&format!("key retire {old_key}")), "every terminal credential");
+    site.with_token(&own).ok(&format!("key retire {old_key} --confirm"));
     before.is_thrown_out(&[0x87]);
     after.ping();
     for node in 1..=EDGE {
-        assert_refused(&site.with(node, &old_token, "app list"), "TOKEN_INVALID");
-        eventually("the credential is refused", || Client::ask(site.nodes.mqtt(node), &old).1.reason == 0x86);
+        assert_denied(&site.at(node).with_token(&old_token).run("app list"), "TOKEN_INVALID");
+        eventually("the credential is refused", || site.connack(node, &old) == 0x86);
     }
 }
 
 #[test]
 fn a_node_that_was_away_while_a_key_was_replaced_takes_nothing_of_the_old_one() {
-    let site = Site::start();
-    let (old, old_token) = (site.credential("old"), site.text("token before --scope read"));
-    let old_key = site.listed("before")["key"].as_str().unwrap().to_owned();
-    let (leader, mut alone) = (site.leader(), site.nodes.alone());
+    let mut site = start();
+    let (old, old_token) = (site.login("old"), site.ok("token before --scope read"));
+    let old_key = listed(&site, "before")["key"].as_str().unwrap().to_owned();
+    let leader = site.leader();
     let away = leader % 3 + 1;
-    alone.kill(away);
-    site.text("key rotate");
-    let (new, new_token) = (site.credential("new"), site.text("token after --scope admin --all-apps"));
-    assert_done(&site.with(leader, &new_token, &format!("key retire {old_key} --confirm")));
-    alone.begin(away);
+    site.kill(away);
+    site.ok("key rotate");
+    let (new, new_token) = (site.login("new"), site.ok("token after --scope admin --all-apps"));
+    site.at(leader).with_token(&new_token).ok(&format!("key retire {old_key} --confirm"));
+    site.launch(away);
     eventually("it takes the new token", || {
-        assert!(!site.with(away, &old_token, "cluster status --local").status.success(), "it took the old");
-        site.with(away, &new_token, "cluster status --local").status.success()
+        assert!(!site.at(away).with_token(&old_token).succeeds("cluster status --local"), "it took the old");
+        site.at(away).with_token(&new_token).succeeds("cluster status --local")
     });
     eventually("it takes the new credential", || {
-        let mqtt = site.nodes.mqtt(away);
+        let mqtt = site.mqtt(away);
         TcpStream::connect(mqtt).is_ok() && {
             assert_ne!(Client::ask(mqtt, &old).1.reason, 0, "it took the old");
             Client::ask(mqtt, &new).1.reason == 0
         }
     });
+    site.heal();
 }
 
 #[test]
 fn the_admin_token_of_carillon_dev_outlives_a_day() {
-    let list: Value = serde_json::from_str(&server().command(&["token", "list", "--json"])).unwrap();
+    let list = dev().json("token list");
     let in_a_month = UNIX_EPOCH.elapsed().unwrap().as_secs() + 30 * 86_400;
     assert!(list["tokens"][0]["expires"].as_u64().unwrap() > in_a_month, "{list}");
 }
 
 /// Answers what `webhook set` has printed.
 fn change_one_of_each_kind(site: &Site) -> String {
-    site.text("terminal register tv-1");
+    site.ok("terminal register tv-1");
     let push = site.json("push --to all --topic news --stages 50%/10m/90%,100%")["push"].clone();
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     let webhook =
-        site.text(&format!("webhook set http://{}/hush?key=hush --json", receiver.local_addr().unwrap()));
+        site.ok(&format!("webhook set http://{}/hush?key=hush --json", receiver.local_addr().unwrap()));
     for line in [
         "webhook remove".to_owned(),
         format!("hold {push}"),
@@ -252,24 +181,24 @@ fn change_one_of_each_kind(site: &Site) -> String {
         "app delete shop --confirm shop".to_owned(),
         "token revoke ada".to_owned(),
     ] {
-        site.text(&line);
+        site.ok(&line);
     }
     webhook
 }
 
 #[test]
 fn the_audit_log_says_who_changed_what_from_where() {
-    let site = Site::start();
+    let site = start();
     let issued = site.json("token ada --scope admin --all-apps");
     let (ada, leader) = (issued["token"].as_str().unwrap(), site.leader());
     let follower = leader % 3 + 1;
-    site.curl(EDGE, ada, "apps", &["--json", r#"{"name":"shop"}"#]);
-    assert_done(&site.command(follower, None, "app update shop --terminals 5").output().unwrap());
+    curl(&site, ada, "apps", &["--json", r#"{"name":"shop"}"#]);
+    site.at(follower).as_operator().ok("app update shop --terminals 5");
     let webhook = change_one_of_each_kind(&site);
-    site.refused("cluster remove 9");
-    site.text(&format!("cluster transfer-leader {follower}"));
+    site.fails("cluster remove 9");
+    site.ok(&format!("cluster transfer-leader {follower}"));
 
-    let log = site.text("audit --since 1d --json");
+    let log = site.ok("audit --since 1d --json");
     let records: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut actions: Vec<_> = records.iter().map(|record| record["action"].as_str().unwrap()).collect();
     // On a busy machine the level may be reached only after the bootstrap.
@@ -296,29 +225,20 @@ fn the_audit_log_says_who_changed_what_from_where() {
     let secret = serde_json::from_str::<Value>(&webhook).unwrap()["secret"].as_str().unwrap().to_owned();
     assert!(!log.contains("hush") && !log.contains(&secret) && !log.contains(ada), "{log}");
 
-    assert_ne!(site.listed("ada")["last_used"], 0, "the next leader knows it");
-    let admin = site.nodes.steady().admin_token.clone();
-    let page = site.curl(EDGE, &admin, &format!("audit?limit=1&after={}", created["no"]), &[]);
+    assert_ne!(listed(&site, "ada")["last_used"], 0, "the next leader knows it");
+    let page = curl(&site, site.token(), &format!("audit?limit=1&after={}", created["no"]), &[]);
     assert_eq!(page["records"][0]["action"], "app.update", "{page}");
     assert_eq!(page["next"], updated["no"].to_string());
 }
 
 #[test]
 fn the_first_token_lives_a_day_and_says_how_to_get_a_lasting_one() {
-    let (runtime, dir) = (Runtime::new().unwrap(), scratch("first-token"));
-    let listeners = Listeners { anonymous: false, websocket: false };
-    let setup = Setup { binary: find_binary().unwrap(), control: 1, edges: 0, listeners, settings: "" };
-    let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap();
-    runtime.block_on(async {
-        cluster.heal().unwrap();
-        cluster.nodes[0].wait_listening(Duration::from_secs(60)).await.unwrap();
-    });
-    let (apis, certs) = places(&cluster);
-    let init = format!("cluster init --timeout 60s --token-out {}", dir.join("admin.token").display());
-    let site = Site { nodes: Nodes::of(runtime, cluster, dir), apis, certs };
-    let founded = site.command(1, None, &init).output().unwrap();
-    assert!(String::from_utf8_lossy(&founded.stderr).contains("issues a long-lived token"), "{founded:?}");
-    eventually("the level is reached", || site.nodes.run(&["key", "list"]).status.success());
-    let token = site.listed("admin");
+    let mut site = Site::with(1, 0).prepare();
+    site.launch(1);
+    site.wait_live(1);
+    let (_, advice) = site.as_operator().exits(0, "cluster init --timeout 60s --token-out admin.token");
+    assert!(advice.contains("issues a long-lived token"), "{advice}");
+    site.wait_for_level();
+    let token = listed(&site, "admin");
     assert_eq!(token["expires"].as_u64().unwrap() - token["issued"].as_u64().unwrap(), 86_400);
 }

@@ -8,7 +8,7 @@ use harness::{
     build::{Connect, Will},
     client::Client,
     eventually,
-    nodes::{EDGE, Nodes, nodes},
+    site::{Cli, EDGE, Site},
     unique,
 };
 
@@ -17,57 +17,14 @@ const NOT_AUTHORIZED: u8 = 0x87;
 const QUOTA_EXCEEDED: u8 = 0x97;
 const ADMINISTRATIVE_ACTION: u8 = 0x98;
 
-/// An app of its own, with a token that may do everything in it.
-struct App<'a> {
-    nodes: &'a Nodes,
-    name: String,
-    token: String,
+/// Creates an app with these quotas, and returns the command line of a token that may do everything in that app.
+fn new_app(site: &Site, quotas: &str) -> Cli {
+    let app = site.new_app(quotas);
+    app.with_token(&app.issue("token owner --scope admin"))
 }
 
-impl<'a> App<'a> {
-    fn new(nodes: &'a Nodes, quotas: &[&str]) -> Self {
-        let name = unique("app").to_lowercase();
-        nodes.command(&[&["app", "create", &name], quotas].concat());
-        let token = nodes.command(&["token", "owner", "--scope", "admin", "--app", &name, "--json"]);
-        Self { nodes, token: text(&token, "token"), name }
-    }
-
-    fn own<'b>(&'b self, arguments: &[&'b str]) -> Vec<&'b str> {
-        [arguments, &["--app", &self.name, "--token", &self.token]].concat()
-    }
-
-    fn command(&self, arguments: &[&str]) -> String {
-        self.nodes.command(&self.own(arguments))
-    }
-
-    fn refused(&self, arguments: &[&str]) -> String {
-        self.nodes.refused(&self.own(arguments))
-    }
-
-    fn credential(&self, id: &str) -> String {
-        text(&self.command(&["terminal", "credential", id, "--json"]), "token")
-    }
-
-    fn connect(&self, id: &str) -> Connect {
-        self.connect_with(id, &self.credential(id))
-    }
-
-    fn connect_with(&self, id: &str, credential: &str) -> Connect {
-        Connect {
-            user_name: Some(self.name.clone().into_bytes()),
-            password: Some(credential.as_bytes().to_vec()),
-            ..Connect::new(V5, id)
-        }
-    }
-
-    fn push(&self, to: &str, topic: &str, payload: &str) -> u64 {
-        let push = ["push", "--to", to, "--topic", topic, "--payload", payload, "--json"];
-        number(&self.command(&push), "push")
-    }
-
-    fn status(&self, push: u64) -> String {
-        self.command(&["status", &push.to_string(), "--json"])
-    }
+fn login_with(app: &Cli, id: &str, credential: &str) -> Connect {
+    Connect::new(V5, id).login(&app.app, credential)
 }
 
 /// What an app has, of an answer that also says how much it may have.
@@ -79,10 +36,9 @@ fn has(json: &str, name: &str) -> u64 {
 
 #[test]
 fn nothing_of_an_app_is_visible_to_another_over_mqtt_or_grpc() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let (a, b) = (App::new(&nodes, &[]), App::new(&nodes, &[]));
-    let open = |app: &App<'_>, id: &str, node| Client::open_with(nodes.mqtt(node), &app.connect(id)).0;
+    let site = Site::shared();
+    let (a, b) = (new_app(&site, ""), new_app(&site, ""));
+    let open = |app: &Cli, id: &str, node| site.connect(node, &app.login(id));
     // The same ids, topics and groups.
     let mut listener = open(&b, "listener", 1);
     listener.subscribe("#", 1);
@@ -91,8 +47,8 @@ fn nothing_of_an_app_is_visible_to_another_over_mqtt_or_grpc() {
     let mut own_member = open(&a, "member", 2);
     own_member.subscribe("$share/g/news", 1);
     let will = Some(Will::new("wills", "will of a").qos(1).retain());
-    let dying = Connect { will, ..a.connect("dying") };
-    let (dying, _) = Client::open_with(nodes.mqtt(EDGE), &dying);
+    let dying = Connect { will, ..a.login("dying") };
+    let dying = site.connect(EDGE, &dying);
     let mut witness = open(&a, "witness", 1);
     witness.subscribe("wills", 1);
     let mut publisher = open(&a, "listener", 1);
@@ -100,7 +56,7 @@ fn nothing_of_an_app_is_visible_to_another_over_mqtt_or_grpc() {
     assert_eq!(own_member.take().text(), "of a");
     dying.hang_up();
     assert_eq!(witness.take().text(), "will of a");
-    let push = a.push("all", "news", "to all of a");
+    let push = a.push_news("all", "to all of a");
     assert_eq!(publisher.take().text(), "to all of a");
 
     // What the other app hears is its own, and only that: also what is retained.
@@ -114,21 +70,20 @@ fn nothing_of_an_app_is_visible_to_another_over_mqtt_or_grpc() {
     // And over gRPC: neither by number nor by name.
     let id = push.to_string();
     finds_only_its_own(&b, &id);
-    let foreign = nodes.refused(&["status", &id, "--app", &a.name, "--token", &b.token]);
-    assert!(foreign.contains("PERMISSION_DENIED"), "{foreign}");
+    let token = b.issue("token reader --scope admin");
+    site.refuses(&["status", &id, "--app", &a.app, "--token", &token], "PERMISSION_DENIED");
     // Nor what tells of all apps together.
     for call in [&["cluster", "status"][..], &["terminal", "credential", "spy", "--subscribe", "$SYS/#"]] {
-        let said = b.refused(call);
-        assert!(said.contains("APP_NOT_ALLOWED"), "{call:?}: {said}");
+        b.refuses(call, "APP_NOT_ALLOWED");
     }
     // A credential of one app is none of the other, under whichever name it comes.
-    let stolen = Connect { user_name: Some(b.name.into_bytes()), ..a.connect("listener") };
-    assert_eq!(Client::ask(nodes.mqtt(1), &stolen).1.reason, NOT_AUTHORIZED);
-    assert_eq!(number(&a.status(push), "audience"), 4);
+    let stolen = Connect { user_name: Some(b.app.into_bytes()), ..a.login("listener") };
+    assert_eq!(site.connack(1, &stolen), NOT_AUTHORIZED);
+    assert_eq!(number(&a.ok(&format!("status {push} --json")), "audience"), 4);
 }
 
 /// `id` is a push of another app, and `witness` a terminal of it.
-fn finds_only_its_own(b: &App<'_>, id: &str) {
+fn finds_only_its_own(b: &Cli, id: &str) {
     for call in [
         &["status", id][..],
         &["status", id, "--terminals", "pending"],
@@ -140,59 +95,56 @@ fn finds_only_its_own(b: &App<'_>, id: &str) {
         &["terminal", "delete", "witness"],
         &["push", "--topic", "x", "--payload", "x", "--to", "terminal:witness"],
     ] {
-        let said = b.refused(call);
-        assert!(said.contains("NOT_FOUND"), "{call:?}: {said}");
+        b.refuses(call, "NOT_FOUND");
     }
-    let listed = b.command(&["terminal", "list", "--limit", "0", "--json"]);
+    let listed = b.ok("terminal list --limit 0 --json");
     assert!(listed.contains("late") && !listed.contains("witness"), "{listed}");
-    let meant = b.command(&["terminal", "list", "--where", "all or online", "--json"]);
+    let meant = b.ok(&["terminal", "list", "--where", "all or online", "--json"]);
     assert!(meant.contains("late") && !meant.contains("witness"), "{meant}");
-    assert_eq!(b.command(&["app", "list", "--json"]).matches("\"name\"").count(), 1);
+    assert_eq!(b.ok("app list --json").matches("\"name\"").count(), 1);
 }
 
 #[test]
 fn an_app_has_no_more_than_its_quotas_allow() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let app = App::new(&nodes, &["--terminals", "3", "--connections", "2"]);
+    let site = Site::shared();
+    let app = new_app(&site, "--terminals 3 --connections 2");
     let credentials = ["one", "two", "three"].map(|id| app.credential(id));
-    let said = app.refused(&["terminal", "register", "four"]);
+    let said = app.fails("terminal register four");
     assert!(said.contains("RESOURCE_EXHAUSTED") && said.contains("3 registered"), "{said}");
-    let said = app.refused(&["terminal", "credential", "four"]);
-    assert!(said.contains("RESOURCE_EXHAUSTED"), "{said}");
-    let get = || nodes.command(&["app", "get", &app.name, "--json"]);
+    app.refuses("terminal credential four", "RESOURCE_EXHAUSTED");
+    let get = || site.ok(&["app", "get", &app.app, "--json"]);
     assert_eq!(has(&get(), "terminals"), 3);
 
     // Wherever they are.
-    let connect = |n: usize, id: &str| app.connect_with(id, &credentials[n]);
-    let (mut one, _) = Client::open_with(nodes.mqtt(1), &connect(0, "one"));
-    let (_two, _) = Client::open_with(nodes.mqtt(EDGE), &connect(1, "two"));
-    assert_eq!(Client::ask(nodes.mqtt(2), &connect(2, "three")).1.reason, QUOTA_EXCEEDED);
+    let connect = |n: usize, id: &str| login_with(&app, id, &credentials[n]);
+    let mut one = site.connect(1, &connect(0, "one"));
+    let _two = site.connect(EDGE, &connect(1, "two"));
+    assert_eq!(site.connack(2, &connect(2, "three")), QUOTA_EXCEEDED);
     assert_eq!(has(&get(), "connections"), 2);
-    nodes.command(&["app", "update", &app.name, "--connections", "3"]);
-    let (mut three, _) = Client::open_with(nodes.mqtt(2), &connect(2, "three"));
+    site.ok(&["app", "update", &app.app, "--connections", "3"]);
+    let mut three = site.connect(2, &connect(2, "three"));
 
     // Messages count until they are purged, and retained ones as long as they are.
-    nodes.command(&["app", "update", &app.name, "--stored-bytes", "1000"]);
+    site.ok(&["app", "update", &app.app, "--stored-bytes", "1000"]);
     let large = "x".repeat(600);
-    app.push("all", "news", &large);
-    let said = app.refused(&["push", "--to", "all", "--topic", "news", "--payload", &large]);
+    app.push_news("all", &large);
+    let said = app.fails(&["push", "--to", "all", "--topic", "news", "--payload", &large]);
     assert!(said.contains("RESOURCE_EXHAUSTED") && said.contains("1000 bytes"), "{said}");
     assert_eq!(one.take().text(), large);
     assert_eq!(one.retain("news", &large, 1), QUOTA_EXCEEDED);
-    nodes.command(&["app", "update", &app.name, "--stored-bytes", "0"]);
+    site.ok(&["app", "update", &app.app, "--stored-bytes", "0"]);
     assert_eq!(one.retain("news", &large, 1) & 0x80, 0);
 
     // However they are pushed.
-    nodes.command(&["app", "update", &app.name, "--pushes-per-s", "1", "--pushes-burst", "5"]);
+    site.ok(&["app", "update", &app.app, "--pushes-per-s", "1", "--pushes-burst", "5"]);
     assert_eq!(three.take().text(), large);
     let reasons: Vec<u8> = (0..12).map(|_| three.publish("news", "fast", 1)).collect();
     let accepted = reasons.iter().filter(|reason| **reason & 0x80 == 0).count();
     assert!((5..9).contains(&accepted) && reasons.contains(&QUOTA_EXCEEDED), "{reasons:?}");
     // While a process starts, a push may become free: so many at once do not all get one.
-    let push = app.own(&["push", "--to", "all", "--topic", "news", "--payload", "x"]);
+    let push = "push --to all --topic news --payload x";
     let outputs: Vec<_> = thread::scope(|scope| {
-        let pushes: Vec<_> = (0..8).map(|_| scope.spawn(|| nodes.run(&push))).collect();
+        let pushes: Vec<_> = (0..8).map(|_| scope.spawn(|| app.run(push))).collect();
         pushes.into_iter().map(|push| push.join().expect("a push")).collect()
     });
     let refused = outputs.iter().find(|output| !output.status.success()).expect("one is refused");
@@ -202,95 +154,90 @@ fn an_app_has_no_more_than_its_quotas_allow() {
 
 #[test]
 fn a_deleted_app_is_gone_at_once_and_its_name_is_free_when_everything_of_it_is_removed() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let app = App::new(&nodes, &[]);
-    let other = App::new(&nodes, &[]);
+    let site = Site::shared();
+    let app = new_app(&site, "");
+    let other = new_app(&site, "");
     let credential = app.credential("tv");
-    let (mut tv, _) = Client::open_with(nodes.mqtt(EDGE), &app.connect_with("tv", &credential).resume());
+    let mut tv = site.connect(EDGE, &login_with(&app, "tv", &credential).resume());
     tv.subscribe("news", 1);
-    let (mut stays, _) = Client::open_with(nodes.mqtt(EDGE), &other.connect("tv"));
-    app.push("all", "news", "hello");
+    let mut stays = site.connect(EDGE, &other.login("tv"));
+    app.push_news("all", "hello");
     assert_eq!(tv.take().text(), "hello");
     tv.retain("kept", "message", 1);
-    let before = number(&nodes.command(&["app", "get", &app.name, "--json"]), "id");
-    let said = nodes.refused(&["app", "delete", &app.name, "--confirm", "something"]);
-    assert!(said.contains("INVALID_ARGUMENT"), "{said}");
-    let said = nodes.refused(&["app", "delete", "default", "--confirm", "default"]);
-    assert!(said.contains("FAILED_PRECONDITION"), "{said}");
-    let said = app.refused(&["app", "delete", &app.name, "--confirm", &app.name]);
-    assert!(said.contains("PERMISSION_DENIED"), "{said}");
+    let before = number(&site.ok(&["app", "get", &app.app, "--json"]), "id");
+    site.refuses(&["app", "delete", &app.app, "--confirm", "something"], "INVALID_ARGUMENT");
+    site.refuses("app delete default --confirm default", "FAILED_PRECONDITION");
+    app.refuses(&["app", "delete", &app.app, "--confirm", &app.app], "PERMISSION_DENIED");
 
-    nodes.command(&["app", "delete", &app.name, "--confirm", &app.name]);
-    assert!(nodes.refused(&["app", "get", &app.name]).contains("NOT_FOUND"));
-    assert!(app.refused(&["terminal", "list"]).contains("UNAUTHENTICATED"));
-    let push = ["push", "--to", "all", "--topic", "x", "--payload", "x", "--app", &app.name];
-    assert!(nodes.refused(&push).contains("NOT_FOUND"));
+    site.ok(&["app", "delete", &app.app, "--confirm", &app.app]);
+    site.refuses(&["app", "get", &app.app], "NOT_FOUND");
+    app.refuses("terminal list", "UNAUTHENTICATED");
+    let push = ["push", "--to", "all", "--topic", "x", "--payload", "x", "--app", &app.app];
+    site.refuses(&push, "NOT_FOUND");
     tv.is_thrown_out(&[NOT_AUTHORIZED, ADMINISTRATIVE_ACTION]);
-    let again = Client::ask(nodes.mqtt(1), &app.connect_with("tv", &credential)).1;
+    let again = Client::ask(site.mqtt(1), &login_with(&app, "tv", &credential)).1;
     assert_eq!(again.reason, NOT_AUTHORIZED);
     stays.ping();
 
     eventually("the name is free", || {
-        let answer = nodes.run(&["app", "create", &app.name, "--json"]);
+        let answer = site.run(&["app", "create", &app.app, "--json"]);
         assert!(
             answer.status.success()
                 || String::from_utf8_lossy(&answer.stderr).contains("FAILED_PRECONDITION")
         );
         answer.status.success()
     });
-    let after = nodes.command(&["app", "get", &app.name, "--json"]);
+    let after = site.ok(&["app", "get", &app.app, "--json"]);
     assert!(number(&after, "id") > before, "{after}");
     assert_eq!((has(&after, "terminals"), has(&after, "stored_bytes")), (0, 0));
-    assert!(app.refused(&["terminal", "list"]).contains("UNAUTHENTICATED"), "a token of the app before it");
-    let again = Client::ask(nodes.mqtt(1), &app.connect_with("tv", &credential)).1;
+    assert!(app.fails("terminal list").contains("UNAUTHENTICATED"), "a token of the app before it");
+    let again = Client::ask(site.mqtt(1), &login_with(&app, "tv", &credential)).1;
     assert_eq!(again.reason, NOT_AUTHORIZED);
 }
 
 #[test]
 fn terminals_come_by_the_thousand_and_are_changed_listed_and_deleted_by_expression() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let app = App::new(&nodes, &["--terminals", "12001"]);
+    let site = Site::shared();
+    let app = new_app(&site, "--terminals 12001");
     register_twelve_thousand(&app);
     update_and_list(&app);
 
     // One is connected and has a push in flight, one is not.
     let credential = app.credential("t00000");
-    let (mut tv, _) = Client::open_with(nodes.mqtt(EDGE), &app.connect_with("t00000", &credential).resume());
-    let small = app.push("terminal:t00000,t00001,t00002", "news", "few");
-    let broad = app.push("seen:1d and not tag:os=phone", "news", "many");
+    let mut tv = site.connect(EDGE, &login_with(&app, "t00000", &credential).resume());
+    let small = app.push_news("terminal:t00000,t00001,t00002", "few");
+    let broad = app.push_news("seen:1d and not tag:os=phone", "many");
     assert_eq!((tv.message().text(), tv.message().text()), ("few".to_owned(), "many".to_owned()));
-    let seen = app.command(&["terminal", "get", "t00000", "--json"]);
+    let seen = app.ok("terminal get t00000 --json");
     let before = number(&seen, "no");
     assert_eq!(text(&seen, "last_seen").len(), "2026-11-25".len());
-    assert!(app.refused(&["terminal", "delete", "t00000", "nobody"]).contains("NOT_FOUND"));
-    let preview = app.command(&["terminal", "delete", "--where", "tag:os=tv", "--json"]);
+    app.refuses("terminal delete t00000 nobody", "NOT_FOUND");
+    let preview = app.ok("terminal delete --where tag:os=tv --json");
     assert_eq!(number(&preview, "meant"), 6_000);
-    let answer = app.command(&["terminal", "delete", "--where", "tag:os=tv and seen:1d", "--yes", "--json"]);
+    let answer = app.ok(&["terminal", "delete", "--where", "tag:os=tv and seen:1d", "--yes", "--json"]);
     assert_eq!(number(&answer, "deleted"), 6_000);
-    let answer = app.command(&["terminal", "delete", "--where", "tag:os=tv", "--yes", "--json"]);
+    let answer = app.ok("terminal delete --where tag:os=tv --yes --json");
     assert_eq!(number(&answer, "deleted"), 0, "nobody is no error");
     tv.ends(&[ADMINISTRATIVE_ACTION]);
-    let said = app.status(small);
+    let said = app.ok(&format!("status {small} --json"));
     assert_eq!((number(&said, "sent"), number(&said, "dropped"), number(&said, "pending")), (1, 1, 1));
-    let said = app.status(broad);
+    let said = app.ok(&format!("status {broad} --json"));
     assert_eq!((number(&said, "terminal-deleted"), number(&said, "sent")), (5_999, 1));
-    let answer = app.command(&["terminal", "list", "--limit", "0", "--json"]);
+    let answer = app.ok("terminal list --limit 0 --json");
     assert_eq!(answer.matches("\"id\"").count(), 6_000);
 
     // The id may come back; its number and its credential do not.
-    app.command(&["terminal", "register", "t00000"]);
-    let after = number(&app.command(&["terminal", "get", "t00000", "--json"]), "no");
+    app.ok("terminal register t00000");
+    let after = number(&app.ok("terminal get t00000 --json"), "no");
     assert!(after > before);
-    let old = Client::ask(nodes.mqtt(1), &app.connect_with("t00000", &credential)).1;
+    let old = Client::ask(site.mqtt(1), &login_with(&app, "t00000", &credential)).1;
     assert_eq!(old.reason, NOT_AUTHORIZED);
-    let fresh = Client::ask(nodes.mqtt(1), &app.connect("t00000").resume()).1;
+    let fresh = Client::ask(site.mqtt(1), &app.login("t00000").resume()).1;
     assert_eq!((fresh.reason, fresh.session_present), (0, false));
-    assert_eq!(has(&nodes.command(&["app", "get", &app.name, "--json"]), "terminals"), 6_001);
+    assert_eq!(has(&site.ok(&["app", "get", &app.app, "--json"]), "terminals"), 6_001);
 }
 
-fn register_twelve_thousand(app: &App<'_>) {
+fn register_twelve_thousand(app: &Cli) {
     let file = std::env::temp_dir().join(unique("terminals"));
     let line = |n: u32| match n % 2 {
         0 => format!("t{n:05} os=tv floor={}\n", n % 10),
@@ -301,27 +248,29 @@ fn register_twelve_thousand(app: &App<'_>) {
     };
     fs::write(&file, (0..12_000).map(line).collect::<String>()).expect("a file");
     let from_file = ["terminal", "register", "--from-file", &file.to_string_lossy(), "--json"];
-    let answer = app.command(&from_file);
+    let answer = app.ok(&from_file);
     assert_eq!((number(&answer, "registered"), number(&answer, "updated")), (12_000, 0));
     // More than the quota: all of it that fits in whole commands, and where it stopped.
     fs::write(&file, (0..20_000).map(line).collect::<String>()).expect("a file");
-    let said = app.refused(&from_file);
+    let said = app.fails(&from_file);
     assert!(
         said.contains("stopped at terminal 12001 of 20000") && said.contains("RESOURCE_EXHAUSTED"),
         "{said}"
     );
     fs::write(&file, (10_000..12_005).map(|n| format!("t{n:05}\n")).collect::<String>()).expect("a file");
     let [list, out] = [file.clone(), file.with_extension("out")].map(|path| path.display().to_string());
-    let said = app.refused(&["terminal", "credential", "--from-file", &list, "--out", &out]);
-    assert!(said.contains("the first 2000 of 2005 terminals are registered"), "{said}");
+    app.refuses(
+        &["terminal", "credential", "--from-file", &list, "--out", &out],
+        "the first 2000 of 2005 terminals are registered",
+    );
     fs::write(&file, "t1\nt 2\n").expect("a file");
-    assert!(app.refused(&from_file).contains("line 2"));
+    app.refuses(&from_file, "line 2");
     fs::remove_file(&file).expect("a file");
 }
 
-fn update_and_list(app: &App<'_>) {
+fn update_and_list(app: &Cli) {
     let update = |meant: &str, change: &[&str]| {
-        let answer = app.command(&[&["terminal", "update", "--where", meant, "--json"], change].concat());
+        let answer = app.ok(&[&["terminal", "update", "--where", meant, "--json"], change].concat());
         number(&answer, "changed")
     };
     assert_eq!(
@@ -331,7 +280,7 @@ fn update_and_list(app: &App<'_>) {
     assert_eq!(update("tag:os=tv and not tag:floor=0", &["--tag", "lobby=no", "--remove-tag", "floor"]), 0);
     assert_eq!(update("alias:\"user 3\"", &["--alias", ""]), 857);
     let list = |meant: &str, more: &[&str]| {
-        app.command(&[&["terminal", "list", "--where", meant, "--json"], more].concat())
+        app.ok(&[&["terminal", "list", "--where", meant, "--json"], more].concat())
     };
     assert_eq!(list("tag:lobby=no", &["--limit", "0"]).matches("\"id\"").count(), 4_800);
     let page = list("tag:lobby=no", &["--limit", "2", "--after", "t00002"]);
@@ -339,6 +288,6 @@ fn update_and_list(app: &App<'_>) {
         page.contains("t00004") && page.contains("t00006") && page.matches("\"id\"").count() == 2,
         "{page}"
     );
-    assert!(app.refused(&["terminal", "list", "--where", "topic"]).contains("INVALID_ARGUMENT"));
+    app.refuses("terminal list --where topic", "INVALID_ARGUMENT");
     assert_eq!(list("not seen:90d", &[]).matches("\"id\"").count(), 0, "all were registered today");
 }

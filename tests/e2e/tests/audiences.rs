@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env, fs,
+    env,
 };
 
 use cluster_grpc::admin::{
@@ -17,9 +17,10 @@ use cluster_grpc::admin::{
 };
 use harness::{
     back_end::{BackEnd, Device, expression, pages, push_to, until},
-    cluster::{Cluster, Listeners},
+    cluster::Cluster,
+    site::Site,
 };
-use rand::{RngExt, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tonic::codegen::tokio_stream;
 
 type Ids = BTreeSet<String>;
@@ -40,10 +41,8 @@ const LOOKUPS_MAX: usize = 16;
 async fn a_push_is_for_exactly_those_its_expression_means_when_it_is_accepted() {
     let seed = harness::seed();
     println!("SEED={seed} cargo test --workspace --test e2e audiences::");
-    let dir = env::temp_dir().join(format!("carillon-product-audiences-{}", std::process::id()));
-    let listeners = Listeners { anonymous: true, websocket: false };
-    let cluster = Cluster::start_with(&dir, 3, 0, listeners).await.unwrap();
-    let mut world = World::new(&cluster, StdRng::seed_from_u64(seed)).await;
+    let site = Site::with(3, 0).anonymous().start();
+    let mut world = World::new(&site.cluster, StdRng::seed_from_u64(seed)).await;
     for leaf in world.leaves() {
         world.check(&leaf).await;
         world.check(&of(Of::Not(Box::new(leaf)))).await;
@@ -60,9 +59,7 @@ async fn a_push_is_for_exactly_those_its_expression_means_when_it_is_accepted() 
     world.an_audience_is_frozen().await;
     terminals_by_the_hundred_thousand_come_in_one_call_and_are_one_audience(&world.back_end).await;
     drop(world);
-    assert_eq!(cluster.panics().unwrap(), Vec::<String>::new());
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    site.finish();
 }
 
 /// What is known of terminals and pushes, as sets.

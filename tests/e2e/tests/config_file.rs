@@ -4,13 +4,12 @@ use std::{
     fs,
     io::Write as _,
     net::TcpListener,
-    path::PathBuf,
-    process::{Command, Output, Stdio},
+    ops::Deref,
+    process::{Command, Stdio},
 };
 
-use harness::{V5, build::Connect, client::Client, cluster::find_binary, eventually, server::Server};
+use harness::{V5, build::Connect, eventually, site::Site};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use wake_mocks::Mock;
 
 const DIFFERS: i32 = 5;
@@ -104,27 +103,26 @@ identity = { file = "secrets/bridges.old.identity" }
 trust = { file = "ca.pem" }
 "#;
 
-/// A cluster, and the directory with its file and secrets.
-struct Site {
-    server: Server,
-    dir: TempDir,
+/// A node, whose directory has the cluster's file and its secrets.
+struct Configured {
+    node: Site,
     /// Where webhooks, hooks and bridges lead. It never responds.
     peer: TcpListener,
 }
 
-impl Site {
+impl Configured {
     fn new() -> Self {
         let peer = TcpListener::bind("127.0.0.1:0").unwrap();
-        let site = Self { server: Server::start(), dir: TempDir::new().unwrap(), peer };
-        fs::create_dir(site.path("secrets")).unwrap();
-        eventually("the cluster has its level", || site.run("config export").status.success());
+        let site = Self { node: Site::start_dev(&[]), peer };
+        fs::create_dir(site.dir.join("secrets")).unwrap();
+        site.wait_for_level();
         site
     }
 
     fn with_everything(mock: &Mock) -> Self {
         let site = Self::new();
         let read = |path| fs::read_to_string(path).unwrap();
-        site.write("ca.pem", &read(mock.ca_file()));
+        site.file("ca.pem", &read(mock.ca_file()));
         for (name, secret) in [
             ("apps.shop.webhooks.receipts.secret", WEBHOOK_SECRET),
             ("apps.shop.webhooks.events.secret", WEBHOOK_SECRET),
@@ -137,59 +135,35 @@ impl Site {
             ("bridges.old.password", "hunter2-bridge"),
             ("bridges.old.identity", &read(mock.server_identity_file())),
         ] {
-            site.write(&format!("secrets/{name}"), secret);
+            site.file(&format!("secrets/{name}"), secret);
         }
-        site.file(&EVERYTHING.replace("FCM", &mock.fcm_url()).replace("APNS", &mock.apns_url()));
-        site.text("config apply cluster.toml");
+        site.describe(&EVERYTHING.replace("FCM", &mock.fcm_url()).replace("APNS", &mock.apns_url()));
+        site.ok("config apply cluster.toml");
         site
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        fs::write(self.path(name), text).unwrap();
-    }
-
-    fn file(&self, text: &str) {
-        self.write("cluster.toml", &text.replace("PEER", &self.peer.local_addr().unwrap().to_string()));
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(find_binary().unwrap().canonicalize().unwrap());
-        command.args(line.split(' ')).current_dir(self.dir.path());
-        command.env("CARILLON_API", self.server.api.to_string()).env("CARILLON_TOKEN", self.server.token());
-        command
-    }
-
-    fn run(&self, line: &str) -> Output {
-        self.command(line).output().unwrap()
-    }
-
-    /// Returns the standard output and standard error of a command that ends with this status.
-    #[track_caller]
-    fn ends(&self, status: i32, line: &str) -> (String, String) {
-        let output = self.run(line);
-        let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        assert_eq!(output.status.code(), Some(status), "{line}: {out}{err}");
-        (out, err)
+    /// Writes `cluster.toml`.
+    fn describe(&self, text: &str) {
+        self.file("cluster.toml", &text.replace("PEER", &self.peer.local_addr().unwrap().to_string()));
     }
 
     #[track_caller]
-    fn text(&self, line: &str) -> String {
-        self.ends(0, line).0
-    }
-
-    #[track_caller]
-    fn json(&self, status: i32, line: &str) -> Value {
-        serde_json::from_str(&self.ends(status, &format!("{line} --json")).0).unwrap()
+    fn report(&self, status: i32, line: &str) -> Value {
+        serde_json::from_str(&self.exits(status, &format!("{line} --json")).0).unwrap()
     }
 
     /// Returns the changes that callers have made.
     fn audit(&self) -> Vec<String> {
-        let log = self.text("audit --json");
+        let log = self.ok("audit --json");
         log.lines().filter(|line| !line.contains("cluster.adopt-settings")).map(str::to_owned).collect()
+    }
+}
+
+impl Deref for Configured {
+    type Target = Site;
+
+    fn deref(&self) -> &Site {
+        &self.node
     }
 }
 
@@ -200,21 +174,21 @@ fn tables(report: &Value) -> Vec<&str> {
 #[test]
 fn applying_twice_changes_nothing_and_an_export_recreates_the_cluster() {
     let mock = Mock::start();
-    let site = Site::with_everything(&mock);
+    let site = Configured::with_everything(&mock);
     let audit = site.audit();
     assert!(audit.iter().any(|record| record.contains("bridge.add")));
-    assert_eq!(site.json(0, "config apply cluster.toml --prune")["applied"], json!([]));
+    assert_eq!(site.json("config apply cluster.toml --prune")["applied"], json!([]));
     assert_eq!(site.audit(), audit);
 
     // The other commands see what was applied.
-    let app = site.json(0, "app get shop");
+    let app = site.json("app get shop");
     assert_eq!((&app["quotas"]["stored_bytes"], &app["when_full"]), (&json!(1 << 30), &json!("wait")));
     assert_eq!((&app["unknown_ids"], &app["alias_change"]), (&json!("skip"), &json!("logout")));
-    assert_eq!(site.json(0, "cluster settings")["settings"]["push.retention"]["value"], "90d");
-    assert_eq!(site.json(0, "wake list --app shop")["services"].as_array().unwrap().len(), 3);
-    assert_eq!(site.json(0, "login list")["logins"][1]["require"]["device.model"], "tv");
+    assert_eq!(site.json("cluster settings")["settings"]["push.retention"]["value"], "90d");
+    assert_eq!(site.json("wake list --app shop")["services"].as_array().unwrap().len(), 3);
+    assert_eq!(site.json("login list")["logins"][1]["require"]["device.model"], "tv");
 
-    let export = site.text("config export");
+    let export = site.ok("config export");
     for line in
         ["quotas.subscriptions = 30", "period = \"1d\"", "fallback.outage_wait = \"2m\"", "[bridges.old]"]
     {
@@ -223,27 +197,27 @@ fn applying_twice_changes_nothing_and_an_export_recreates_the_cluster() {
     for secret in ["hunter2", "whsec_", "PRIVATE KEY"] {
         assert!(!export.contains(secret) && !audit.concat().contains(secret), "{secret}");
     }
-    site.write("cluster.toml", &export);
-    assert_eq!(site.text("config diff cluster.toml --prune"), "");
+    site.file("cluster.toml", &export);
+    assert_eq!(site.ok("config diff cluster.toml --prune"), "");
 
     // Without the secrets, the export suits this cluster, but no other.
-    let other = Site::new();
-    other.write("cluster.toml", &export);
-    let elsewhere = format!("config diff {} --prune", other.path("cluster.toml").display());
-    assert_eq!(site.text(&elsewhere), "");
-    assert_eq!(other.json(1, "config apply cluster.toml")["faults"].as_array().unwrap().len(), 9);
-    other.text(&format!("config apply {}", site.path("cluster.toml").display()));
-    assert_eq!(other.text("config export"), export);
+    let other = Configured::new();
+    other.file("cluster.toml", &export);
+    let elsewhere = format!("config diff {} --prune", other.dir.join("cluster.toml").display());
+    assert_eq!(site.ok(&elsewhere), "");
+    assert_eq!(other.report(1, "config apply cluster.toml")["faults"].as_array().unwrap().len(), 9);
+    other.ok(&format!("config apply {}", site.dir.join("cluster.toml").display()));
+    assert_eq!(other.ok("config export"), export);
 }
 
 #[test]
 fn a_changed_secret_is_noticed_and_a_stored_one_survives_other_changes() {
     let mock = Mock::start();
-    let site = Site::with_everything(&mock);
-    let export = site.text("config export");
+    let site = Configured::with_everything(&mock);
+    let export = site.ok("config export");
 
     // The secrets' files are missing beside this copy.
-    fs::create_dir(site.path("copy")).unwrap();
+    fs::create_dir(site.dir.join("copy")).unwrap();
     let edits = [("/receipts", "/moved"), ("com.example.app", "com.example.other"), ("ops@", "it@")];
     let more = [
         ("/login\"", "/other\""),
@@ -251,11 +225,11 @@ fn a_changed_secret_is_noticed_and_a_stored_one_survives_other_changes() {
         ("user = \"carillon", "user = \"c"),
     ];
     let edited = edits.iter().chain(&more).fold(export, |text, (old, new)| text.replace(old, new));
-    site.write("copy/cluster.toml", &edited);
-    let report = site.json(0, "config apply copy/cluster.toml");
+    site.file("copy/cluster.toml", &edited);
+    let report = site.json("config apply copy/cluster.toml");
     assert_eq!((tables(&report).len(), report["not_compared"].as_array().unwrap().len()), (6, 10));
-    site.write("cluster.toml", &edited);
-    assert_eq!(site.text("config diff cluster.toml"), "");
+    site.file("cluster.toml", &edited);
+    assert_eq!(site.ok("config diff cluster.toml"), "");
 
     let other = Mock::start();
     let read = |path| fs::read_to_string(path).unwrap();
@@ -269,31 +243,31 @@ fn a_changed_secret_is_noticed_and_a_stored_one_survives_other_changes() {
         ("bridges.old", "password", "hunter3"),
     ];
     for (table, key, secret) in secrets {
-        site.write(&format!("secrets/{table}.{key}"), secret);
+        site.file(&format!("secrets/{table}.{key}"), secret);
     }
-    let (shown, _) = site.ends(DIFFERS, "config diff cluster.toml");
+    let (shown, _) = site.exits(DIFFERS, "config diff cluster.toml");
     assert!(
         shown.contains("  - password = (stored)\n  + password = (new)") && !shown.contains("hunter"),
         "{shown}"
     );
     assert!(shown.contains("another key invalidates all subscriptions"), "{shown}");
-    assert_eq!(tables(&site.json(0, "config apply cluster.toml")), secrets.map(|(table, ..)| table));
-    assert_eq!(site.text("config diff cluster.toml"), "");
+    assert_eq!(tables(&site.json("config apply cluster.toml")), secrets.map(|(table, ..)| table));
+    assert_eq!(site.ok("config diff cluster.toml"), "");
 
     // Only an administrator of all apps can have a guess compared.
     for options in ["--scope read --all-apps", "--scope admin --app shop"] {
-        let token = site.json(0, &format!("token guesser {options}"))["token"].as_str().unwrap().to_owned();
-        let (_, said) = site.ends(1, &format!("config diff cluster.toml --token {token}"));
+        let token = site.issue(&format!("token guesser {options}"));
+        let (_, said) = site.exits(1, &format!("config diff cluster.toml --token {token}"));
         assert!(said.contains("PERMISSION_DENIED"), "{said}");
     }
 }
 
 #[test]
 fn a_file_with_faults_changes_nothing_and_names_each_line_key_and_remedy() {
-    let site = Site::new();
-    let (export, audit) = (site.text("config export"), site.audit());
-    site.write("secret", WEBHOOK_SECRET);
-    site.file(
+    let site = Configured::new();
+    let (export, audit) = (site.ok("config export"), site.audit());
+    site.file("secret", WEBHOOK_SECRET);
+    site.describe(
         r#"[settings]
 push.retention = "0s"
 owed_per_terminal_max = 0
@@ -325,7 +299,7 @@ url = "mqtt://PEER"
 inward = ["a/b"]
 "#,
     );
-    let (_, said) = site.ends(1, "config apply cluster.toml");
+    let (_, said) = site.exits(1, "config apply cluster.toml");
     let expected = [
         "2: settings.push.retention: `push.retention` must be at least 1s",
         "3: settings.owed_per_terminal_max: must be 1 to 10000",
@@ -343,24 +317,24 @@ inward = ["a/b"]
     for (line, beginning) in said.lines().skip(1).zip(expected) {
         assert!(line.starts_with(&format!("cluster.toml:{beginning}")), "{beginning}: {said}");
     }
-    let fault = &site.json(1, "config diff cluster.toml")["faults"][4];
+    let fault = &site.report(1, "config diff cluster.toml")["faults"][4];
     assert_eq!((&fault["line"], &fault["key"]), (&json!(9), &json!("apps.shop.rules[0]")));
-    assert_eq!((site.text("config export"), site.audit()), (export, audit));
+    assert_eq!((site.ok("config export"), site.audit()), (export, audit));
 }
 
 #[test]
 fn a_webhook_is_checked_against_the_settings_of_the_same_file() {
-    let site = Site::new();
-    site.text("cluster settings --webhook-allow-hosts localhost");
+    let site = Configured::new();
+    site.ok("cluster settings --webhook-allow-hosts localhost");
     let webhook = "[apps.default.webhooks.events]\nurl = 'http://PEER/'\nsecret = { env = 'HOOK' }\n";
     let apply = || site.command("config apply cluster.toml").env("HOOK", WEBHOOK_SECRET).output().unwrap();
-    site.file(webhook);
+    site.describe(webhook);
     assert!(
         String::from_utf8(apply().stderr)
             .unwrap()
             .contains("cluster.toml:2: apps.default.webhooks.events.url")
     );
-    site.file(&format!("settings.webhook.allow_hosts = ['PEER']\n{webhook}"));
+    site.describe(&format!("settings.webhook.allow_hosts = ['PEER']\n{webhook}"));
     let output = apply();
     assert!(output.status.success(), "{output:?}");
 }
@@ -368,57 +342,57 @@ fn a_webhook_is_checked_against_the_settings_of_the_same_file() {
 #[test]
 fn nothing_is_deleted_unasked() {
     let mock = Mock::start();
-    let site = Site::with_everything(&mock);
-    site.text("app create test");
-    let export = site.text("config export");
+    let site = Configured::with_everything(&mock);
+    site.ok("app create test");
+    let export = site.ok("config export");
 
-    site.file("[apps.shop]");
-    let report = site.json(0, "config apply cluster.toml");
+    site.describe("[apps.shop]");
+    let report = site.json("config apply cluster.toml");
     for kept in ["settings.push.retention", "apps.default.rules", "apps.test", "logins.hook", "bridges.old"] {
         assert!(report["kept"].as_array().unwrap().contains(&json!(kept)), "{kept}: {report}");
     }
     assert!(
-        site.ends(1, "config apply cluster.toml --prune")
+        site.exits(1, "config apply cluster.toml --prune")
             .1
             .contains("apps.default: --prune needs a complete")
     );
-    site.file("[apps.default]\n[apps.shop]");
-    assert!(site.ends(DIFFERS, "config diff cluster.toml --prune").0.contains("- apps.test\n"));
-    assert!(site.ends(1, "config apply cluster.toml --prune").1.contains("--delete-app test"));
-    site.ends(1, "config apply cluster.toml --prune --delete-app test --delete-app shop");
-    site.ends(2, "config apply cluster.toml --delete-app test");
-    site.write("bridge.toml", &export.replace("down/#", "other/#"));
-    assert!(site.ends(1, "config apply bridge.toml").1.contains("allow that with --prune"));
-    assert_eq!(site.text("config export"), export);
+    site.describe("[apps.default]\n[apps.shop]");
+    assert!(site.exits(DIFFERS, "config diff cluster.toml --prune").0.contains("- apps.test\n"));
+    assert!(site.exits(1, "config apply cluster.toml --prune").1.contains("--delete-app test"));
+    site.exits(1, "config apply cluster.toml --prune --delete-app test --delete-app shop");
+    site.exits(2, "config apply cluster.toml --delete-app test");
+    site.file("bridge.toml", &export.replace("down/#", "other/#"));
+    assert!(site.exits(1, "config apply bridge.toml").1.contains("allow that with --prune"));
+    assert_eq!(site.ok("config export"), export);
 
     assert_eq!(
-        site.json(0, "config apply bridge.toml --prune")["applied"],
+        site.json("config apply bridge.toml --prune")["applied"],
         json!(["remove bridges.old", "add bridges.old"])
     );
-    site.text("config apply cluster.toml --prune --delete-app test");
-    assert_eq!(site.json(0, "config apply cluster.toml --prune --delete-app test")["applied"], json!([]));
-    let export = site.text("config export");
+    site.ok("config apply cluster.toml --prune --delete-app test");
+    assert_eq!(site.json("config apply cluster.toml --prune --delete-app test")["applied"], json!([]));
+    let export = site.ok("config export");
     assert!(export.ends_with("[apps.shop]\nunknown_ids = \"skip\"\nalias_change = \"logout\"\n"), "{export}");
     assert!(!export.contains("rules") && !export.contains("push.retention"), "{export}");
 }
 
 #[test]
 fn a_concurrent_change_stops_apply_which_says_how_far_it_got_and_a_repeat_finishes() {
-    let site = Site::new();
-    site.text("app create b");
-    site.file(
+    let site = Configured::new();
+    site.ok("app create b");
+    site.describe(
         "apps.a = {}\napps.b.quotas.terminals = 1\n\
          apps.c.webhooks.events = { url = 'http://PEER/', secret = { file = 'secret' } }",
     );
-    assert!(Command::new("mkfifo").arg(site.path("secret")).status().unwrap().success());
+    assert!(Command::new("mkfifo").arg(site.dir.join("secret")).status().unwrap().success());
     let apply = site
         .command("config apply cluster.toml --json")
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
     // The command opens the secret after it has read the cluster.
-    let mut secret = fs::OpenOptions::new().write(true).open(site.path("secret")).unwrap();
-    site.text("app update b --terminals 2");
+    let mut secret = fs::OpenOptions::new().write(true).open(site.dir.join("secret")).unwrap();
+    site.ok("app update b --terminals 2");
     secret.write_all(WEBHOOK_SECRET.as_bytes()).unwrap();
     drop(secret);
 
@@ -428,57 +402,57 @@ fn a_concurrent_change_stops_apply_which_says_how_far_it_got_and_a_repeat_finish
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&report["applied"], &report["failed"]), (&json!(["add apps.a"]), &json!("change apps.b")));
     assert_eq!(report["not_attempted"], json!(["add apps.c", "set apps.c.webhooks.events"]));
-    assert_eq!(site.json(0, "app get b")["quotas"]["terminals"], 2);
+    assert_eq!(site.json("app get b")["quotas"]["terminals"], 2);
 
-    fs::remove_file(site.path("secret")).unwrap();
-    site.write("secret", WEBHOOK_SECRET);
-    assert_eq!(site.json(0, "config apply cluster.toml")["applied"].as_array().unwrap().len(), 3);
-    site.text("config diff cluster.toml");
+    fs::remove_file(site.dir.join("secret")).unwrap();
+    site.file("secret", WEBHOOK_SECRET);
+    assert_eq!(site.json("config apply cluster.toml")["applied"].as_array().unwrap().len(), 3);
+    site.ok("config diff cluster.toml");
 }
 
 #[test]
 fn applied_steps_and_rules_decide_what_terminals_may_do() {
-    let site = Site::new();
+    let site = Configured::new();
     let step = |name: &str| format!("[[logins]]\nname = '{name}'\nmethod = 'passwd'\napp = 'shop'\n");
     let file = |topic: &str, steps: &str| {
-        site.file(&format!("[apps.default]\n[apps.shop]\nrules = ['allow all {topic}']\n{steps}"))
+        site.describe(&format!("[apps.default]\n[apps.shop]\nrules = ['allow all {topic}']\n{steps}"))
     };
     file("a", &step("kept"));
-    site.text("config apply cluster.toml");
-    site.write("password", "pw");
-    site.text("login passwd set ada --app shop --password-file password");
+    site.ok("config apply cluster.toml");
+    site.file("password", "pw");
+    site.ok("login passwd set ada --app shop --password-file password");
     let connect = Connect::new(V5, "tv-1").login("ada", "pw");
-    eventually("the step applies", || Client::ask(site.server.mqtt, &connect).1.reason == 0);
-    let (mut client, _) = Client::open_with(site.server.mqtt, &connect);
+    eventually("the step applies", || site.connack(1, &connect) == 0);
+    let mut client = site.connect(1, &connect);
     assert_eq!(["a", "b"].map(|filter| client.subscribe(filter, 0)), [0, NOT_AUTHORIZED]);
 
     file("b", &(step("first") + "user_prefix = 'x'\n" + &step("kept")));
-    site.text("config apply cluster.toml");
+    site.ok("config apply cluster.toml");
     eventually("the new rules apply to the same connection", || client.subscribe("b", 0) == 0);
     assert_eq!(client.subscribe("a", 0), NOT_AUTHORIZED);
 
     file("b", &(step("first") + "user_prefix = 'x'\n"));
-    site.text("config apply cluster.toml --prune");
+    site.ok("config apply cluster.toml --prune");
     client.is_thrown_out(&[NOT_AUTHORIZED]);
-    assert_eq!(Client::ask(site.server.mqtt, &connect).1.reason, BAD_PASSWORD);
+    assert_eq!(site.connack(1, &connect), BAD_PASSWORD);
 }
 
 #[test]
 fn a_thousand_apps_are_applied_and_exported() {
-    let site = Site::new();
+    let site = Configured::new();
     let file = |topic: &str| {
         let app = |n| format!("[apps.app-{n}]\nquotas.terminals = {n}\nrules = ['allow all {topic}/{n}']\n");
-        site.file(&(1..=1_000).map(app).collect::<String>());
+        site.describe(&(1..=1_000).map(app).collect::<String>());
     };
     file("a");
-    assert_eq!(site.json(0, "config apply cluster.toml")["applied"].as_array().unwrap().len(), 1_000);
+    assert_eq!(site.json("config apply cluster.toml")["applied"].as_array().unwrap().len(), 1_000);
     file("b");
     assert_eq!(
-        site.json(0, "config apply cluster.toml")["applied"],
+        site.json("config apply cluster.toml")["applied"],
         json!(["change login steps and ACL rules"])
     );
-    let export = site.text("config export");
+    let export = site.ok("config export");
     assert_eq!(export.matches("allow all b/").count(), 1_000);
-    site.write("cluster.toml", &export);
-    assert_eq!(site.text("config diff cluster.toml --prune"), "");
+    site.file("cluster.toml", &export);
+    assert_eq!(site.ok("config diff cluster.toml --prune"), "");
 }

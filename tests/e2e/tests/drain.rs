@@ -2,9 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
-    io::{Read as _, Write as _},
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     thread,
     time::{Duration, Instant},
 };
@@ -14,15 +12,13 @@ use harness::{
     answer::{number, text},
     build::Connect,
     client::Client,
-    cluster::{Cluster, Listeners, Setup, find_binary},
     eventually,
-    nodes::{Alone, EDGE, Nodes},
+    http::Request,
     packet::Packet,
     property::{Properties as _, id},
-    server::scratch,
+    site::{Cli, EDGE, Site},
     unique,
 };
-use tokio::runtime::{Handle, Runtime};
 
 const USE_ANOTHER_SERVER: u8 = 0x9C;
 const SERVER_UNAVAILABLE_V311: u8 = 3;
@@ -30,42 +26,23 @@ const SERVER_UNAVAILABLE_V311: u8 = 3;
 const SETTINGS: &str =
     "[drain]\nnotice = \"1s\"\n[raft]\nelection_timeout_min = \"1s\"\nelection_timeout_max = \"1300ms\"\n";
 
-/// `control` nodes with both roles, and `edges` more.
-fn start(control: u64, edges: u64) -> (Nodes, Handle) {
+/// Starts `control` nodes with both roles, and `edges` more.
+fn start(control: u64, edges: u64) -> Site {
     start_with(control, edges, SETTINGS)
 }
 
-fn start_with(control: u64, edges: u64, settings: &str) -> (Nodes, Handle) {
-    let (runtime, dir) = (Runtime::new().expect("a runtime"), scratch(&unique("drain")));
-    let listeners = Listeners { anonymous: true, websocket: false };
-    let cluster = runtime.block_on(Cluster::start_tuned(&dir, control, edges, listeners, settings));
-    let handle = runtime.handle().clone();
-    let nodes = Nodes::of(runtime, cluster.expect("a cluster"), dir);
-    eventually("the level is raised", || number(&status(&nodes), "level") > 6);
-    (nodes, handle)
+fn start_with(control: u64, edges: u64, settings: &str) -> Site {
+    let site = Site::with(control, edges).anonymous().settings(settings).start();
+    site.wait_for_level();
+    site
 }
 
-fn status(nodes: &Nodes) -> String {
-    nodes.command(&["cluster", "status", "--json"])
+fn says(cli: &Cli, words: &str) -> bool {
+    cli.stdout("cluster status").contains(words)
 }
 
-fn says(nodes: &Nodes, words: &str) -> bool {
-    String::from_utf8_lossy(&nodes.run(&["cluster", "status"]).stdout).contains(words)
-}
-
-/// Empty: it does not answer.
-fn readyz(port: u16) -> String {
-    let mut answer = String::new();
-    let _ = TcpStream::connect(("127.0.0.1", port)).and_then(|mut stream| {
-        stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        stream.read_to_string(&mut answer)
-    });
-    answer
-}
-
-fn start_again(alone: &mut Alone<'_>, runtime: &Handle, id: u64) {
-    let _inside = runtime.enter();
-    alone.node(id).start().expect("start");
+fn status(site: &Site) -> String {
+    site.ok("cluster status --json")
 }
 
 /// `count` is a multiple of ten.
@@ -89,35 +66,35 @@ fn sent_to(client: &mut Client) -> SocketAddr {
 
 #[test]
 fn a_drained_leader_gives_up_its_terminals_and_the_lead_and_stays_drained_through_a_restart() {
-    let (nodes, runtime) = start(3, 1);
-    let mut alone = nodes.alone();
-    let node = number(&status(&nodes), "leader");
-    let (name, here, http) = (node.to_string(), nodes.mqtt(node), alone.node(node).ports.http);
+    let mut site = start(3, 1);
+    let node = site.leader();
+    let (name, here) = (node.to_string(), site.mqtt(node));
     let (tv, topic) = (Connect::new(V5, &unique("tv")).resume(), unique("news"));
     let mut slow = Client::open_with(here, &tv).0;
     slow.subscribe(&topic, 1);
-    let mut publisher = Client::open(nodes.mqtt(EDGE), V5);
+    let mut publisher = Client::open(site.mqtt(EDGE), V5);
     publisher.publish(&topic, "in flight", 1);
     assert_eq!(slow.message().text(), "in flight");
     let (mut others, mut old) = (crowd(here, 30), Client::open(here, V311));
 
-    let drained = nodes.command(&["cluster", "drain", &name, "--json"]);
+    let drained = site.ok(&["cluster", "drain", &name, "--json"]);
     assert_eq!((text(&drained, "state"), number(&drained, "terminals")), ("drained".to_owned(), 0));
-    assert_ne!(number(&status(&nodes), "leader"), node);
-    assert!(readyz(http).starts_with("HTTP/1.1 503") && readyz(http).contains("drain: drained"));
+    assert_ne!(site.leader(), node);
+    let page = site.page(node, "/readyz");
+    assert!(page.starts_with("HTTP/1.1 503") && page.contains("drain: drained"));
     let named: BTreeSet<_> = others.iter_mut().map(sent_to).collect();
-    assert_eq!(named, (1..=EDGE).filter(|id| *id != node).map(|id| nodes.mqtt(id)).collect());
+    assert_eq!(named, (1..=EDGE).filter(|id| *id != node).map(|id| site.mqtt(id)).collect());
     old.is_closed();
     publisher.publish(&topic, "meanwhile", 1);
     let (mut slow, connack) = Client::open_with(sent_to(&mut slow), &tv);
     assert!(connack.session_present);
     assert_eq!([slow.take().text(), slow.take().text()], ["in flight", "meanwhile"]);
-    assert!(nodes.refused(&["cluster", "transfer-leader", &name]).contains("undrain"));
+    assert!(site.fails(&["cluster", "transfer-leader", &name]).contains("undrain"));
 
-    alone.stop(node);
-    start_again(&mut alone, &runtime, node);
+    site.stop(node);
+    site.launch(node);
     eventually("it is drained again", || {
-        let answer = readyz(http);
+        let answer = site.page(node, "/readyz");
         assert!(!answer.starts_with("HTTP/1.1 200"), "a drained node was ready");
         answer.contains("drain: drained") && !answer.contains("link:")
     });
@@ -127,82 +104,74 @@ fn a_drained_leader_gives_up_its_terminals_and_the_lead_and_stays_drained_throug
         assert_eq!(refusal.reason, USE_ANOTHER_SERVER);
         refusal.properties.text(id::SERVER_REFERENCE).is_some()
     });
-    assert!(says(&nodes, &format!("node {node} is drained")));
-    nodes.command(&["cluster", "undrain", &name]);
-    alone.heal();
+    assert!(says(&site, &format!("node {node} is drained")));
+    site.ok(&["cluster", "undrain", &name]);
+    site.heal();
 }
 
 #[test]
 fn the_last_edge_is_not_drained_and_a_drained_one_serves_while_it_is_the_last() {
-    let (nodes, runtime) = start(1, 1);
-    let mut alone = nodes.alone();
+    let mut site = start(1, 1);
     for verb in ["drain", "undrain"] {
-        assert!(nodes.refused(&["cluster", verb, "9"]).contains("has no node 9"));
+        assert!(site.fails(&["cluster", verb, "9"]).contains("has no node 9"));
     }
-    assert!(nodes.command(&["cluster", "drain", "1"]).contains("stays the leader, because no other node"));
-    let refusal = nodes.refused(&["cluster", "drain", "2"]);
+    assert!(site.ok("cluster drain 1").contains("stays the leader, because no other node"));
+    let refusal = site.fails("cluster drain 2");
     assert!(refusal.contains("node 2 is the last edge that takes terminals: start another"), "{refusal}");
 
-    let http = alone.node(1).ports.http;
-    alone.kill(2);
-    eventually("the drained node is ready", || readyz(http).starts_with("HTTP/1.1 200"));
-    let mut client = Client::open(nodes.mqtt(1), V5);
-    start_again(&mut alone, &runtime, 2);
-    assert_eq!(sent_to(&mut client), nodes.mqtt(2));
-    nodes.command(&["cluster", "undrain", "1"]);
+    site.kill(2);
+    eventually("the drained node is ready", || site.page(1, "/readyz").starts_with("HTTP/1.1 200"));
+    let mut client = Client::open(site.mqtt(1), V5);
+    site.launch(2);
+    assert_eq!(sent_to(&mut client), site.mqtt(2));
+    site.ok("cluster undrain 1");
+    site.heal();
 }
 
 #[test]
 fn the_last_control_node_that_may_lead_is_not_drained() {
-    let (runtime, dir) = (Runtime::new().expect("a runtime"), scratch(&unique("drain")));
-    let binary = find_binary().expect("the product");
-    let setup = Setup { binary, control: 1, edges: 1, listeners: Listeners::default(), settings: "" };
-    let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).expect("a cluster");
-    let config = dir.join("node-1/carillon.toml");
-    let both = fs::read_to_string(&config).expect("a config");
-    fs::write(config, both.replace(r#"["control", "edge"]"#, r#"["control"]"#)).expect("write");
-    runtime.block_on(cluster.begin(&setup.binary)).expect("founded");
-    let nodes = Nodes::of(runtime, cluster, dir);
-    eventually("the level is reached", || nodes.run(&["key", "list"]).status.success());
-    let refusal = nodes.refused(&["cluster", "drain", "1"]);
+    let mut site = Site::with(1, 1).prepare();
+    site.edit_config(1, r#"["control", "edge"]"#, r#"["control"]"#);
+    site.begin();
+    site.wait_for_level();
+    let refusal = site.fails("cluster drain 1");
     assert!(refusal.contains("node 1 is the last control node that may lead: add"), "{refusal}");
 }
 
 #[test]
 fn a_drain_logs_its_progress_to_a_pipe_on_request() {
-    let (nodes, _) = start(1, 1);
-    let _crowd = crowd(nodes.mqtt(2), 40);
-    let output = nodes.run(&["cluster", "drain", "2", "--rate", "10", "--log-progress"]);
+    let site = start(1, 1);
+    let _crowd = crowd(site.mqtt(2), 40);
+    let output = site.run("cluster drain 2 --rate 10 --log-progress");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && log.contains("of 40 terminals left"), "{log}");
 }
 
 #[test]
 fn a_drain_and_a_rebalance_are_aborted_and_a_rebalance_moves_only_the_excess() {
-    let (nodes, _) = start(1, 1);
-    let mut alone = nodes.alone();
-    let _crowd = crowd(nodes.mqtt(2), 200);
-    let left = || number(status(&nodes).split_once("\"drains\"").expect("drains").1, "terminals");
+    let mut site = start(1, 1);
+    let _crowd = crowd(site.mqtt(2), 200);
+    let left = || number(status(&site).split_once("\"drains\"").expect("drains").1, "terminals");
     thread::scope(|scope| {
-        let command = scope.spawn(|| nodes.refused(&["cluster", "drain", "2", "--rate", "1"]));
-        eventually("some have left", || says(&nodes, "node 2 is draining") && left() < 200);
-        nodes.command(&["cluster", "undrain", "2"]);
+        let command = scope.spawn(|| site.fails("cluster drain 2 --rate 1"));
+        eventually("some have left", || says(&site, "node 2 is draining") && left() < 200);
+        site.ok("cluster undrain 2");
         let said = command.join().expect("the command");
         assert!(
             !said.contains("draining") && said.contains("was undrained"),
             "no progress in a pipe: {said}"
         );
     });
-    alone.heal();
+    site.heal();
 
-    nodes.command(&["cluster", "rebalance", "--rate", "1", "--no-wait"]);
-    assert!(says(&nodes, "rebalancing"));
-    let excess = number(&nodes.command(&["cluster", "rebalance", "--abort", "--json"]), "excess");
-    assert!(excess > 50 && !says(&nodes, "rebalancing"), "{excess}");
+    site.ok("cluster rebalance --rate 1 --no-wait");
+    assert!(says(&site, "rebalancing"));
+    let excess = number(&site.ok("cluster rebalance --abort --json"), "excess");
+    assert!(excess > 50 && !says(&site, "rebalancing"), "{excess}");
     // Nobody connects again, so half of the other half is the excess now.
-    let after = number(&nodes.command(&["cluster", "rebalance", "--json"]), "excess");
+    let after = number(&site.ok("cluster rebalance --json"), "excess");
     assert!(after.abs_diff(excess / 2) <= 2, "{excess}, then {after}");
-    let audit = nodes.command(&["audit"]);
+    let audit = site.ok("audit");
     for action in ["node.drain", "node.undrain", "rebalance.start", "rebalance.abort"] {
         assert!(audit.contains(action), "{audit}");
     }
@@ -210,25 +179,29 @@ fn a_drain_and_a_rebalance_are_aborted_and_a_rebalance_moves_only_the_excess() {
 
 #[test]
 fn a_node_that_is_told_to_stop_turns_unready_and_sends_many_terminals_away_in_parts() {
-    let (nodes, _) = start(1, 2);
-    let mut alone = nodes.alone();
-    let (mut crowd, http) = (crowd(nodes.mqtt(2), 1_100), alone.node(2).ports.http);
+    let mut site = start(1, 2);
+    let (mut crowd, http) = (crowd(site.mqtt(2), 1_100), site.http(2));
+    let readyz = || Request::new("GET /readyz").send_blocking(http, None);
     thread::scope(|scope| {
-        scope.spawn(|| eventually("it is not ready", || readyz(http).contains("serving: stopping")));
+        scope.spawn(|| {
+            eventually("it is not ready", || readyz().is_ok_and(|it| it.text().contains("serving: stopping")))
+        });
         let told = Instant::now();
-        alone.stop(2);
+        site.stop(2);
         // The notice, and the time for which the first part is awaited on other edges. A busy machine only adds to it.
         assert!(told.elapsed() >= Duration::from_secs(3), "{:?}", told.elapsed());
     });
     let named: BTreeSet<_> = crowd.iter_mut().map(sent_to).collect();
-    assert_eq!(named, [nodes.mqtt(1), nodes.mqtt(3)].into());
+    assert_eq!(named, [site.mqtt(1), site.mqtt(3)].into());
+    site.heal();
 }
 
 #[test]
 fn a_node_that_is_told_to_stop_keeps_its_limit_however_long_the_notice() {
-    let (nodes, _) = start_with(1, 1, "[drain]\nnotice = \"10m\"\nstop_within = \"2s\"\n");
-    let mut crowd = crowd(nodes.mqtt(2), 600);
+    let mut site = start_with(1, 1, "[drain]\nnotice = \"10m\"\nstop_within = \"2s\"\n");
+    let mut crowd = crowd(site.mqtt(2), 600);
     // It fails long before the notice would be over.
-    nodes.alone().stop(2);
-    assert!(crowd.iter_mut().all(|terminal| sent_to(terminal) == nodes.mqtt(1)));
+    site.stop(2);
+    site.heal();
+    assert!(crowd.iter_mut().all(|terminal| sent_to(terminal) == site.mqtt(1)));
 }

@@ -1,36 +1,18 @@
 //! Tests invalid input over gRPC, over HTTP/JSON and in a batch, at a node that forwards calls. Every mistake must have
 //! its own reason, and a message that says what to do.
 
-use std::{env, fs, sync::Arc, time::Duration};
-
 use cluster_grpc::admin::{
-    Audience, CreateAppRequest, PushBatchRequest, PushRequest, ReceiptsRequest, apps_client::AppsClient,
-    audience::Of, pushes_client::PushesClient,
+    Audience, PushBatchRequest, PushRequest, ReceiptsRequest, audience::Of, pushes_client::PushesClient,
 };
-use harness::cluster::{Cluster, Node};
-use http_body_util::{BodyExt as _, Full};
-use hyper::{Request as HttpRequest, body::Bytes, client::conn::http1::handshake};
-use hyper_util::rt::TokioIo;
+use harness::{back_end::LIMIT, http::Request, site::Site};
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{
-        ClientConfig, RootCertStore,
-        pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-    },
-};
-use tonic::{
-    Code, Request, Status,
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint},
-};
+use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt as _;
 
-const LIMIT: Duration = Duration::from_secs(20);
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Where all calls go: a node without the control role, which never leads.
-const EDGE: usize = 3;
+const EDGE: u64 = 4;
 
 /// A push that is refused, and how.
 struct Mistake {
@@ -124,87 +106,29 @@ fn reason(status: &Status) -> String {
     info.reason
 }
 
-struct World {
-    cluster: Cluster,
-    channel: Channel,
+fn pushes(site: &Site) -> PushesClient<Channel> {
+    PushesClient::new(site.endpoint(EDGE).timeout(LIMIT).connect_lazy())
 }
 
-impl World {
-    async fn start() -> Self {
-        let dir = env::temp_dir().join(format!("carillon-refusals-{}", std::process::id()));
-        let cluster = Cluster::start(&dir, 3, 1).await.unwrap();
-        assert!(!cluster.nodes[EDGE].control);
-        let tls =
-            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&cluster.ca)).domain_name("carillon");
-        let uri = format!("https://{}", Node::address(cluster.nodes[EDGE].ports.api));
-        let channel = Endpoint::from_shared(uri).unwrap().tls_config(tls).unwrap().connect_lazy();
-        Self { cluster, channel }
-    }
-
-    fn pushes(&self) -> PushesClient<Channel> {
-        PushesClient::new(self.channel.clone())
-    }
-
-    fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        let token = format!("Bearer {}", self.cluster.admin_token);
-        request.metadata_mut().insert("authorization", token.parse().unwrap());
-        request.set_timeout(LIMIT);
-        request
-    }
-
-    /// Status and error of a call over HTTP/JSON that fails: of a push, where there is a body.
-    async fn refused_over_http(&self, path: &str, body: Option<Value>) -> (u16, Value) {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(&self.cluster.ca).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(harness::mutual_tls::provider())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let stream = TcpStream::connect(Node::address(self.cluster.nodes[EDGE].ports.api)).await.unwrap();
-        let name = ServerName::try_from("carillon").unwrap();
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();
-        let (mut send, connection) = handshake(TokioIo::new(stream)).await.unwrap();
-        tokio::spawn(connection);
-        let request = HttpRequest::builder()
-            .method(if body.is_some() { "POST" } else { "GET" })
-            .uri(path)
-            .header("host", "carillon")
-            .header("authorization", format!("Bearer {}", self.cluster.admin_token))
-            .body(Full::new(Bytes::from(body.map(|body| body.to_string()).unwrap_or_default())))
-            .unwrap();
-        let response = timeout(LIMIT, send.send_request(request)).await.expect("in time").unwrap();
-        let status = response.status().as_u16();
-        let body = timeout(LIMIT, response.into_body().collect()).await.expect("in time").unwrap().to_bytes();
-        let mut answer: Value = serde_json::from_slice(&body).unwrap();
-        (status, answer["error"].take())
-    }
-
-    /// The first cursor of an app's receipts.
-    async fn cursor_of(&self, app: &str) -> String {
-        let request = ReceiptsRequest { app: app.to_owned(), until_now: true, ..Default::default() };
-        let mut stream = self.pushes().receipts(self.request(request)).await.unwrap().into_inner();
-        stream.message().await.unwrap().unwrap().cursor
-    }
-
-    async fn end(self) {
-        let dir = env::temp_dir().join(format!("carillon-refusals-{}", std::process::id()));
-        self.cluster.stop().await.unwrap();
-        fs::remove_dir_all(dir).unwrap();
-    }
+/// Returns the status and the error of a request over HTTP/JSON that fails.
+fn refused_over_http(site: &Site, request: Request) -> (u16, Value) {
+    let response = site.request(EDGE, request);
+    (response.status(), response.json()["error"].take())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_mistake_has_a_reason_of_its_own_and_says_what_to_do_at_a_node_that_does_not_lead() {
-    let world = World::start().await;
-    world.pushes().push(world.request(push("used"))).await.unwrap();
+    let site = Site::start(3, 1);
+    pushes(&site).push(site.grpc_request(push("used"))).await.unwrap();
     for mistake in mistakes() {
         let status =
-            world.pushes().push(world.request(mistake.push.clone())).await.expect_err(mistake.reason);
+            pushes(&site).push(site.grpc_request(mistake.push.clone())).await.expect_err(mistake.reason);
         check(&mistake, status.code(), &reason(&status), status.message());
         let facts = status.get_details_error_info().unwrap().metadata;
-        let (status, error) = world.refused_over_http("/v1/pushes", Some(as_json(&mistake.push))).await;
+        let (status, error) = refused_over_http(
+            &site,
+            Request::new("POST /v1/pushes").with_body(as_json(&mistake.push).to_string()),
+        );
         let (http, name) = match mistake.code {
             Code::NotFound => (404, "NOT_FOUND"),
             Code::AlreadyExists => (409, "ALREADY_EXISTS"),
@@ -217,17 +141,17 @@ async fn every_mistake_has_a_reason_of_its_own_and_says_what_to_do_at_a_node_tha
             assert_eq!(facts[name], fact);
         }
     }
-    the_good_ones_of_a_batch_are_accepted(&world).await;
-    cursors_that_are_none_are_refused(&world).await;
-    world.end().await;
+    the_good_ones_of_a_batch_are_accepted(&site).await;
+    cursors_that_are_none_are_refused(&site).await;
+    site.finish();
 }
 
-async fn the_good_ones_of_a_batch_are_accepted(world: &World) {
+async fn the_good_ones_of_a_batch_are_accepted(site: &Site) {
     let mistakes = mistakes();
     let good = (0..).map(|n| push(&format!("good-{n}")));
     let requests = mistakes.iter().zip(good).flat_map(|(wrong, good)| [wrong.push.clone(), good]).collect();
-    let request = world.request(PushBatchRequest { requests });
-    let results = world.pushes().push_batch(request).await.unwrap().into_inner().results;
+    let request = site.grpc_request(PushBatchRequest { requests });
+    let results = pushes(site).push_batch(request).await.unwrap().into_inner().results;
     assert_eq!(results.len(), 2 * mistakes.len());
     for (pair, mistake) in results.chunks(2).zip(&mistakes) {
         let [wrong, good] = pair else { panic!("{pair:?}") };
@@ -240,15 +164,16 @@ async fn the_good_ones_of_a_batch_are_accepted(world: &World) {
     }
 }
 
-async fn cursors_that_are_none_are_refused(world: &World) {
-    let create = CreateAppRequest { name: "shop".to_owned(), ..Default::default() };
-    AppsClient::new(world.channel.clone()).create(world.request(create)).await.unwrap();
-    for cursor in ["nonsense".to_owned(), world.cursor_of("shop").await] {
+async fn cursors_that_are_none_are_refused(site: &Site) {
+    site.ok("app create shop");
+    let of_shop = site.json_lines("receipts --app shop")[0]["cursor"].as_str().unwrap().to_owned();
+    for cursor in ["nonsense".to_owned(), of_shop] {
         let request = ReceiptsRequest { cursor: cursor.clone(), ..Default::default() };
-        let status = world.pushes().receipts(world.request(request)).await.expect_err(&cursor);
+        let status = pushes(site).receipts(site.grpc_request(request)).await.expect_err(&cursor);
         assert_eq!((status.code(), reason(&status).as_str()), (Code::InvalidArgument, "CURSOR_INVALID"));
         assert!(status.message().contains("an empty one to begin"), "{status}");
-        let (http, error) = world.refused_over_http(&format!("/v1/receipts?cursor={cursor}"), None).await;
+        let (http, error) =
+            refused_over_http(site, Request::new(&format!("GET /v1/receipts?cursor={cursor}")));
         assert_eq!((http, &error["reason"]), (400, &json!("CURSOR_INVALID")), "{error}");
         assert_eq!(error["message"], status.message());
     }

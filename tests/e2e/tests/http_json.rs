@@ -1,31 +1,15 @@
 //! The API over HTTP/JSON: a plain HTTP/1.1 client over TLS, against real processes, at the leader, at a follower and
 //! at a node that only serves terminals.
 
-use std::{env, fs, sync::Arc, time::Duration};
-
-use harness::cluster::{Cluster, Node};
-use http_body_util::{BodyExt as _, Full};
-use hyper::{
-    Method, Request, Response,
-    body::{Bytes, Incoming},
-    client::conn::http1::{SendRequest, handshake},
+use harness::{
+    http::{Connection, Request},
+    site::Site,
 };
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{
-        ClientConfig, RootCertStore,
-        pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-    },
-};
-
-const LIMIT: Duration = Duration::from_secs(20);
 
 /// One connection to one node.
 struct Http {
-    send: SendRequest<Full<Bytes>>,
+    connection: Connection,
     token: String,
     /// The revision on which calls depend.
     unchanged_since: Option<String>,
@@ -40,55 +24,36 @@ struct Answer {
 }
 
 impl Http {
-    async fn connect(cluster: &Cluster, node: usize) -> Self {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(&cluster.ca).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(harness::mutual_tls::provider())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let stream = TcpStream::connect(Node::address(cluster.nodes[node].ports.api)).await.unwrap();
-        let name = ServerName::try_from("carillon").unwrap();
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();
-        let (send, connection) = handshake(TokioIo::new(stream)).await.unwrap();
-        tokio::spawn(connection);
-        Self { send, token: cluster.admin_token.clone(), unchanged_since: None }
+    async fn connect(site: &Site, node: u64) -> Self {
+        let connection = Connection::open(site.api(node), Some(&site.cluster.ca)).await.unwrap();
+        Self { connection, token: site.token().to_owned(), unchanged_since: None }
     }
 
-    async fn begin(&mut self, method: Method, path: &str, body: &str) -> Response<Incoming> {
-        let mut request = Request::builder();
-        if let Some(revision) = &self.unchanged_since {
-            request = request.header("carillon-if-unchanged-since", revision.as_str());
+    fn request(&self, route: &str) -> Request {
+        let request =
+            Request::new(route).with_token(&self.token).with_header("content-type", "application/json");
+        self.unchanged_since
+            .iter()
+            .fold(request, |it, revision| it.with_header("carillon-if-unchanged-since", revision))
+    }
+
+    async fn ask(&mut self, method: &str, path: &str, body: &str) -> Answer {
+        let response =
+            self.connection.send(self.request(&format!("{method} {path}")).with_body(body)).await.unwrap();
+        let lines = response.text().lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+        Answer {
+            status: response.status(),
+            content_type: response.header("content-type").unwrap().to_owned(),
+            lines,
         }
-        let request = request
-            .method(method)
-            .uri(path)
-            .header("host", "carillon")
-            .header("authorization", format!("Bearer {}", self.token))
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body.to_owned())))
-            .unwrap();
-        self.send.ready().await.unwrap();
-        timeout(LIMIT, self.send.send_request(request)).await.expect("in time").expect("an answer")
-    }
-
-    async fn ask(&mut self, method: Method, path: &str, body: &str) -> Answer {
-        let response = self.begin(method, path, body).await;
-        let status = response.status().as_u16();
-        let content_type = response.headers()["content-type"].to_str().unwrap().to_owned();
-        let body = timeout(LIMIT, response.into_body().collect()).await.expect("in time").unwrap().to_bytes();
-        let lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let lines = lines.map(|line| serde_json::from_slice(line).expect("JSON")).collect();
-        Answer { status, content_type, lines }
     }
 
     async fn get(&mut self, path: &str) -> Answer {
-        self.ask(Method::GET, path, "").await
+        self.ask("GET", path, "").await
     }
 
     async fn post(&mut self, path: &str, body: Value) -> Answer {
-        self.ask(Method::POST, path, &body.to_string()).await
+        self.ask("POST", path, &body.to_string()).await
     }
 }
 
@@ -113,17 +78,16 @@ impl Answer {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn back_ends_without_grpc_push_and_follow_over_json_at_any_node() {
-    let dir = env::temp_dir().join(format!("carillon-product-http-{}", std::process::id()));
-    let cluster = Cluster::start(&dir, 3, 1).await.unwrap();
+    let site = Site::start(3, 1);
     let ids: Vec<String> = (0..1_500).map(|at| format!("tv-{at}")).collect();
     let terminals: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "tags": { "os": "tv" } })).collect();
-    let mut first = Http::connect(&cluster, 0).await;
+    let mut first = Http::connect(&site, 1).await;
     let registered = first.post("/v1/terminals", json!({ "terminals": terminals })).await.ok();
     assert_eq!(registered["registered"], "1500", "64-bit numbers are texts");
-    for node in 0..cluster.nodes.len() {
-        let mut http = Http::connect(&cluster, node).await;
+    for node in 1..=4 {
+        let mut http = Http::connect(&site, node).await;
         follow_a_push(&mut http, node, &ids).await;
         mistakes_are_named(&mut http).await;
         change_a_terminal_and_what_it_gets(&mut http, node).await;
@@ -135,13 +99,12 @@ async fn back_ends_without_grpc_push_and_follow_over_json_at_any_node() {
         assert_eq!(http.get("/v1/pushes/1").await.error(401).0, "UNAUTHENTICATED");
         assert_eq!(http.post("/v1/pushes", json!({})).await.error(401).0, "UNAUTHENTICATED");
     }
-    a_stream_goes_on_while_its_push_does(&cluster).await;
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    a_stream_goes_on_while_its_push_does(&site).await;
+    site.finish();
 }
 
 /// Pushes, asks in every way, recalls.
-async fn follow_a_push(http: &mut Http, node: usize, ids: &[String]) {
+async fn follow_a_push(http: &mut Http, node: u64, ids: &[String]) {
     let request = json!({
         "audience": { "expression": "tag:os=tv" },
         "topic": "news", "text": "héllo", "qos": 1, "idempotencyKey": format!("at {node}"),
@@ -180,7 +143,7 @@ async fn follow_a_push(http: &mut Http, node: usize, ids: &[String]) {
 }
 
 /// A terminal that comes, is changed and goes, and pushes to it: in one call, and in parts.
-async fn change_a_terminal_and_what_it_gets(http: &mut Http, node: usize) {
+async fn change_a_terminal_and_what_it_gets(http: &mut Http, node: u64) {
     let (id, floor) = (format!("phone-{node}"), format!("floor {node}"));
     http.post("/v1/terminals", json!({ "terminals": [{ "id": id }] })).await.ok();
     let update = json!({ "audience": { "terminals": { "ids": [id] } }, "setTags": { "floor": floor } });
@@ -217,7 +180,7 @@ async fn change_a_terminal_and_what_it_gets(http: &mut Http, node: usize) {
 }
 
 async fn mistakes_are_named(http: &mut Http) {
-    let refused = http.ask(Method::POST, "/v1/pushes", r#"{"topic": "#).await.error(400);
+    let refused = http.ask("POST", "/v1/pushes", r#"{"topic": "#).await.error(400);
     assert!(refused.0 == "INVALID_ARGUMENT" && refused.1.contains("EOF"), "{refused:?}");
     let refused = http.post("/v1/pushes", json!({ "topik": "news" })).await.error(400);
     assert!(refused.1.contains("'topik'"), "{refused:?}");
@@ -231,24 +194,21 @@ async fn mistakes_are_named(http: &mut Http) {
     assert_eq!(http.get("/v1/terminals/nobody").await.error(404).0, "NOT_FOUND");
     assert_eq!(http.get("/v1/pushes/x").await.error(400).1, "push is \"x\": uint64 is expected");
     assert_eq!(http.get("/v2").await.error(404).0, "NOT_FOUND");
-    assert_eq!(http.ask(Method::DELETE, "/v1/pushes", "").await.error(405).0, "UNIMPLEMENTED");
+    assert_eq!(http.ask("DELETE", "/v1/pushes", "").await.error(405).0, "UNIMPLEMENTED");
     let large = format!(r#"{{"text": "{}"}}"#, "x".repeat(2 * 1024 * 1024));
-    assert!(http.ask(Method::POST, "/v1/pushes", &large).await.error(400).1.contains("audience"));
+    assert!(http.ask("POST", "/v1/pushes", &large).await.error(400).1.contains("audience"));
 }
 
 /// Line by line, as it happens.
-async fn a_stream_goes_on_while_its_push_does(cluster: &Cluster) {
+async fn a_stream_goes_on_while_its_push_does(site: &Site) {
     let request =
         json!({ "audience": { "terminals": { "ids": ["tv-0", "tv-1"] } }, "topic": "news", "qos": 1 });
-    let mut http = Http::connect(cluster, 1).await;
+    let mut http = Http::connect(site, 2).await;
     let push = http.post("/v1/pushes", request).await.ok()["push"].as_str().unwrap().to_owned();
-    let mut watching = Http::connect(cluster, 3).await;
-    let mut body = watching.begin(Method::GET, &format!("/v1/pushes/{push}:watch"), "").await.into_body();
-    let mut next = async || {
-        let frame = timeout(LIMIT, body.frame()).await.expect("in time")?.expect("a line");
-        let line = frame.into_data().expect("data");
-        Some(serde_json::from_slice::<Value>(&line).expect("JSON"))
-    };
+    let mut watching = Http::connect(site, 4).await;
+    let watch = watching.request(&format!("GET /v1/pushes/{push}:watch"));
+    let mut lines = watching.connection.stream(watch).await.unwrap();
+    let mut next = async || lines.next_json().await.unwrap();
     assert_eq!(next().await.expect("now")["pending"], "2");
     http.post(&format!("/v1/pushes/{push}:cancel"), json!({})).await.ok();
     assert_eq!(next().await.expect("when it changes")["cancelled"], "2");
@@ -257,15 +217,14 @@ async fn a_stream_goes_on_while_its_push_does(cluster: &Cluster) {
 
 async fn only_the_first_edit_of_a_revision_is_saved(http: &mut Http) {
     const APP: &str = "/v1/apps/default";
-    let read = http.begin(Method::GET, APP, "").await;
-    http.unchanged_since = Some(read.headers()["carillon-revision"].to_str().unwrap().to_owned());
-    read.into_body().collect().await.unwrap();
+    let read = http.connection.send(http.request(&format!("GET {APP}"))).await.unwrap();
+    http.unchanged_since = Some(read.header("carillon-revision").unwrap().to_owned());
     // This update takes two commands, of which the second must not conflict with the first.
-    http.ask(Method::PATCH, APP, r#"{"whenFull": "WHEN_FULL_DROP"}"#).await.ok();
-    let refused = http.ask(Method::PATCH, APP, r#"{"whenFull": "WHEN_FULL_WAIT"}"#).await;
+    http.ask("PATCH", APP, r#"{"whenFull": "WHEN_FULL_DROP"}"#).await.ok();
+    let refused = http.ask("PATCH", APP, r#"{"whenFull": "WHEN_FULL_WAIT"}"#).await;
     assert_eq!(refused.lines[0]["error"]["reason"], "SETTINGS_CHANGED");
     http.unchanged_since = Some("yesterday".to_owned());
-    assert_eq!(http.ask(Method::PATCH, APP, "{}").await.error(400).0, "INVALID_ARGUMENT");
+    assert_eq!(http.ask("PATCH", APP, "{}").await.error(400).0, "INVALID_ARGUMENT");
     http.unchanged_since = None;
     assert_eq!(http.get(APP).await.ok()["whenFull"], "WHEN_FULL_DROP");
 }

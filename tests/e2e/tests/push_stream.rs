@@ -1,17 +1,13 @@
 //! Tests sending pushes over a gRPC stream, at a node that forwards them.
 
-use std::{env, fs, time::Duration};
+use std::time::Duration;
 
 use cluster_grpc::admin::{
     Audience, Everyone, PushRequest, PushResult, StatusRequest, audience::Of, pushes_client::PushesClient,
 };
-use harness::cluster::{Cluster, Node};
+use harness::site::Site;
 use tokio::time::timeout;
-use tonic::{
-    Code, Request,
-    codegen::tokio_stream,
-    transport::{Certificate, ClientTlsConfig, Endpoint},
-};
+use tonic::{Code, codegen::tokio_stream};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -29,23 +25,11 @@ fn request(n: usize) -> PushRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_push_of_a_stream_is_answered_by_its_place_through_any_node_and_keys_make_it_one() {
-    let dir = env::temp_dir().join(format!("carillon-stream-{}", std::process::id()));
-    let cluster = Cluster::start(&dir, 1, 1).await.unwrap();
-    let tls =
-        ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&cluster.ca)).domain_name("carillon");
-    let uri = format!("https://{}", Node::address(cluster.nodes[1].ports.api));
-    let channel = Endpoint::from_shared(uri).unwrap().tls_config(tls).unwrap().connect_lazy();
-    let authorised = |channel| {
-        let token = format!("Bearer {}", cluster.admin_token);
-        PushesClient::with_interceptor(channel, move |mut request: Request<()>| {
-            request.metadata_mut().insert("authorization", token.parse().unwrap());
-            Ok(request)
-        })
-    };
-    let mut client = authorised(channel);
+    let site = Site::start(1, 1);
+    let mut client = PushesClient::new(site.endpoint(2).connect_lazy());
     let mut first: Vec<u64> = Vec::new();
     for repeated in [false, true] {
-        let requests = tokio_stream::iter((0..500).map(request));
+        let requests = site.grpc_request(tokio_stream::iter((0..500).map(request)));
         let mut answers = client.push_stream(requests).await.unwrap().into_inner();
         let mut results: Vec<PushResult> = Vec::new();
         while let Some(result) = timeout(LIMIT, answers.message()).await.expect("in time").unwrap() {
@@ -65,8 +49,10 @@ async fn every_push_of_a_stream_is_answered_by_its_place_through_any_node_and_ke
         }
         first = ids;
     }
-    let status = client.status(StatusRequest { push: first[449], app: String::new() }).await.unwrap();
+    let status = client
+        .status(site.grpc_request(StatusRequest { push: first[449], app: String::new() }))
+        .await
+        .unwrap();
     assert_eq!(status.into_inner().topic, "a");
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    site.finish();
 }

@@ -1,18 +1,18 @@
 //! A receiver for webhooks, which can limit the size of a request.
 
-use std::{
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::{TcpListener, TcpStream},
-    sync::{Arc, Mutex, MutexGuard},
-    thread,
-};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use harness::{
+    http::{Request, Response},
+    mock_server::MockServer,
+};
 use serde_json::{Value, json};
 
 /// Refuses a body over its limit, and accepts any other. The result of a wake is its token, up to a dot.
 pub(crate) struct Receiver {
     pub(crate) url: String,
     state: Arc<Mutex<Received>>,
+    _server: MockServer,
 }
 
 #[derive(Default)]
@@ -26,12 +26,10 @@ pub(crate) struct Received {
 
 impl Receiver {
     pub(crate) fn new(limit: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
         let state = Arc::new(Mutex::new(Received { limit, refusal: 413, ..Received::default() }));
         let shared = Arc::clone(&state);
-        thread::spawn(move || listener.incoming().flatten().filter_map(|tcp| answer(tcp, &shared)).count());
-        Self { url, state }
+        let server = MockServer::start(move |post| shared.lock().unwrap().respond(post));
+        Self { url: server.url(), state, _server: server }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, Received> {
@@ -44,25 +42,17 @@ impl Receiver {
     }
 }
 
-/// `None` if the connection broke.
-fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
-    let mut tcp = BufReader::new(tcp);
-    let head: Vec<_> = tcp.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
-    let mut body = vec![0; head.iter().find_map(|line| line.strip_prefix("content-length: "))?.parse().ok()?];
-    tcp.read_exact(&mut body).ok()?;
-    let mut state = state.lock().unwrap();
-    let (status, reply) = if body.len() > state.limit {
-        state.refused += 1;
-        (state.refusal, String::new())
-    } else {
-        let data = serde_json::from_slice::<Value>(&body).unwrap()["data"].take();
-        let reply = data["wakes"].as_array().map(|wakes| (200, results(wakes)));
-        state.accepted.push(data);
-        reply.unwrap_or((204, String::new()))
-    };
-    let len = reply.len();
-    write!(tcp.get_mut(), "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {len}\r\n\r\n{reply}")
-        .ok()
+impl Received {
+    fn respond(&mut self, post: &Request) -> Response {
+        if post.body.len() > self.limit {
+            self.refused += 1;
+            return Response::new(self.refusal);
+        }
+        let data = post.json()["data"].take();
+        let response = data["wakes"].as_array().map(|wakes| Response::new(200).with_body(results(wakes)));
+        self.accepted.push(data);
+        response.unwrap_or_else(|| Response::new(204))
+    }
 }
 
 fn results(wakes: &[Value]) -> String {

@@ -1,6 +1,6 @@
 //! Tests what happens to terminals that stay offline, against a real process whose clock is advanced by weeks.
 
-use std::{collections::BTreeSet, env, fs};
+use std::collections::BTreeSet;
 
 use cluster_grpc::admin::{
     DeleteTerminalsRequest, Explanation, ListTerminalsRequest, NewTerminal, Terminal,
@@ -8,7 +8,7 @@ use cluster_grpc::admin::{
 };
 use harness::{
     back_end::{BackEnd, expression, pages, push_to},
-    cluster::{Cluster, Listeners},
+    site::Site,
 };
 
 const DAY_S: i64 = 24 * 3_600;
@@ -31,21 +31,18 @@ async fn named(back_end: &BackEnd, audience: &str) -> BTreeSet<String> {
     listed(back_end, audience).await.into_iter().map(|terminal| terminal.id).collect()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn terminals_that_were_not_seen_for_weeks_are_found_and_deleted() {
-    let dir = env::temp_dir().join(format!("carillon-product-time-{}", std::process::id()));
     let settings = format!("[push]\nowed_per_terminal_max = {OWED_MAX}\n");
-    let mut cluster = Cluster::start_tuned(&dir, 1, 0, Listeners::default(), &settings).await.unwrap();
-    let back_end = BackEnd::new(&cluster).unwrap();
+    let mut site = Site::with(1, 0).settings(&settings).start();
+    let back_end = site.back_end();
     register(&back_end, &["old", "older"]).await;
     assert_eq!(named(&back_end, "seen:1d").await, ["old", "older"].map(str::to_owned).into());
     a_terminal_is_owed_no_more_than_it_may_be(&back_end).await;
 
-    let node = cluster.node(1);
-    node.stop().await.unwrap();
-    node.shift_clock(40 * DAY_S).unwrap();
-    node.start().unwrap();
-    cluster.wait_ready().await.unwrap();
+    site.stop(1);
+    site.shift_clock(1, 40 * DAY_S);
+    site.restart(1);
     register(&back_end, &["new"]).await;
     assert_eq!(named(&back_end, "seen:30d").await, ["new".to_owned()].into());
     assert_eq!(named(&back_end, "not seen:30d").await, ["old", "older"].map(str::to_owned).into());
@@ -59,9 +56,7 @@ async fn terminals_that_were_not_seen_for_weeks_are_found_and_deleted() {
         .call(request, |channel, request| async move { TerminalsClient::new(channel).delete(request).await });
     assert_eq!(deleted.await.unwrap().deleted, 2);
     assert_eq!(named(&back_end, "all").await, ["new".to_owned()].into());
-    assert_eq!(cluster.panics().unwrap(), Vec::<String>::new());
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    site.finish();
 }
 
 async fn a_terminal_is_owed_no_more_than_it_may_be(back_end: &BackEnd) {

@@ -6,9 +6,9 @@
 )]
 
 use std::{
-    env, fs,
-    path::PathBuf,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    sync::mpsc::{Receiver, channel},
+    thread,
+    time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
 use cluster_grpc::admin::{
@@ -16,32 +16,28 @@ use cluster_grpc::admin::{
     StatusResponse, pushes_client::PushesClient, release::Pace,
 };
 use harness::{
+    V311,
     back_end::{BackEnd, LIMIT, push_to},
-    cluster::Cluster,
-};
-use rumqttc::{AsyncClient, Event, MqttOptions, Packet};
-use tokio::{
-    sync::mpsc::{UnboundedReceiver, unbounded_channel},
-    time::{sleep, timeout},
+    build::Connect,
+    packet::Packet,
+    site::Site,
 };
 
 const TERMINALS: usize = 40;
 const ONLINE: usize = 10;
 
 struct World {
-    dir: PathBuf,
-    cluster: Cluster,
+    site: Site,
     back_end: BackEnd,
 }
 
 impl World {
     async fn start() -> (Self, Vec<String>) {
-        let dir = env::temp_dir().join(format!("carillon-product-release-{}", std::process::id()));
-        let cluster = Cluster::start(&dir, 3, 1).await.unwrap();
-        let back_end = BackEnd::new(&cluster).unwrap();
+        let site = Site::start(3, 1);
+        let back_end = site.back_end();
         let tokens = back_end.credentials((0..TERMINALS).map(id).collect()).await.unwrap();
         let tokens = (0..TERMINALS).map(|n| tokens[&id(n)].clone()).collect();
-        (Self { dir, cluster, back_end }, tokens)
+        (Self { site, back_end }, tokens)
     }
 
     async fn push(&self, text: &str, release: Release) -> u64 {
@@ -73,25 +69,14 @@ impl World {
         answer.await.unwrap().release.unwrap()
     }
 
-    /// Connects a terminal; what it gets comes with the time.
-    fn connect(&self, n: usize, token: &str) -> UnboundedReceiver<(String, u64)> {
-        let mut options = MqttOptions::new(id(n), "127.0.0.1", self.cluster.nodes[3].ports.mqtt);
-        options.set_credentials("default", token);
-        let (client, mut events) = AsyncClient::new(options, 16);
-        let (sender, receiver) = unbounded_channel();
-        tokio::spawn(async move {
-            let _connected = client;
-            loop {
-                match events.poll().await {
-                    Ok(Event::Incoming(Packet::Publish(publish))) => {
-                        let text = String::from_utf8_lossy(&publish.payload).into_owned();
-                        if sender.send((text, now_ms())).is_err() {
-                            return;
-                        }
-                    }
-                    Ok(_) => {}
-                    Err(_) => sleep(Duration::from_millis(50)).await,
-                }
+    /// Connects a terminal to the edge, and returns the payloads that it receives, each with its time of arrival.
+    fn connect(&self, n: usize, token: &str) -> Receiver<(String, u64)> {
+        let mut client = self.site.open(4, &Connect::new(V311, &id(n)).login("default", token));
+        let (sender, receiver) = channel();
+        thread::spawn(move || {
+            while let Some(Packet::Publish(message)) = client.next(Instant::now() + 10 * LIMIT) {
+                client.acknowledge(&message);
+                let _ = sender.send((message.text(), now_ms()));
             }
         });
         receiver
@@ -110,29 +95,26 @@ fn rfc_3339(at_ms: u64) -> String {
     jiff::Timestamp::from_millisecond(at_ms as i64).unwrap().to_string()
 }
 
-async fn next(terminal: &mut UnboundedReceiver<(String, u64)>) -> (String, u64) {
-    timeout(LIMIT, terminal.recv()).await.expect("a message").expect("connected")
+fn next(terminal: &Receiver<(String, u64)>) -> (String, u64) {
+    terminal.recv_timeout(LIMIT).expect("a message")
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pushes_are_released_at_their_time_at_their_pace_and_in_stages() {
     let (mut world, tokens) = World::start().await;
-    let mut online: Vec<_> = (0..ONLINE).map(|n| world.connect(n, &tokens[n])).collect();
+    let online: Vec<_> = (0..ONLINE).map(|n| world.connect(n, &tokens[n])).collect();
     let first = world.push("hello", Release::default()).await;
     world.until(first, "terminals are connected", |status| status.delivered == ONLINE as u64).await;
-    for terminal in &mut online {
-        assert_eq!(next(terminal).await.0, "hello");
+    for terminal in &online {
+        assert_eq!(next(terminal).0, "hello");
     }
-    a_schedule_survives_the_leader(&mut world, &mut online).await;
+    a_schedule_survives_the_leader(&mut world, &online).await;
     a_pace_is_kept(&world).await;
     a_roll_out_is_held_resumed_and_halted(&world).await;
-    assert_eq!(world.cluster.panics().unwrap(), Vec::<String>::new());
-    let World { cluster, dir, .. } = world;
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    world.site.finish();
 }
 
-async fn a_schedule_survives_the_leader(world: &mut World, online: &mut [UnboundedReceiver<(String, u64)>]) {
+async fn a_schedule_survives_the_leader(world: &mut World, online: &[Receiver<(String, u64)>]) {
     let at_ms = (now_ms() + 6_000).div_ceil(1_000) * 1_000;
     let scheduled =
         world.push("later", Release { at: rfc_3339(at_ms), pace: None, ..Default::default() }).await;
@@ -143,16 +125,16 @@ async fn a_schedule_survives_the_leader(world: &mut World, online: &mut [Unbound
     assert_eq!(world.explain(scheduled, &id(0)).await, Explanation::NotReleased);
     let leader = world.back_end.leader().await.unwrap();
     println!("kill node {leader}, the leader");
-    world.cluster.node(leader).kill().await.unwrap();
+    world.site.kill(leader);
     for terminal in online {
-        let (text, came_ms) = next(terminal).await;
+        let (text, came_ms) = next(terminal);
         assert_eq!(text, "later");
         assert!(came_ms >= at_ms, "{} ms early", at_ms - came_ms);
     }
     let status = world.until(scheduled, "everyone online has it", |s| s.delivered == ONLINE as u64).await;
     assert_eq!(status.release.unwrap().phase(), ReleasePhase::Released);
     assert_ne!(world.explain(scheduled, &id(ONLINE)).await, Explanation::NotReleased);
-    world.cluster.node(leader).start().unwrap();
+    world.site.launch(leader);
 }
 
 async fn a_pace_is_kept(world: &World) {

@@ -211,7 +211,7 @@ pub async fn pages<T>(answer: Response<Streaming<T>>) -> Result<Response<Vec<T>>
 }
 
 /// Polls until `is_so` returns true. Panics on timeout.
-pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
+pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !is_so().await {
         assert!(Instant::now() < deadline, "timed out waiting for: {what}");

@@ -10,6 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+
 use crate::{
     V5, Version,
     build::{self, Connect},
@@ -37,19 +39,46 @@ impl Stream for TcpStream {
     }
 
     fn receive(&mut self, into: &mut Vec<u8>, deadline: Instant) -> io::Result<usize> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        // `set_read_timeout` rejects a timeout of zero.
-        self.set_read_timeout(Some(left.max(Duration::from_millis(1))))?;
-        let mut chunk = [0; 16 * 1024];
-        let len = self.read(&mut chunk)?;
-        into.extend_from_slice(&chunk[..len]);
-        Ok(len)
+        set_deadline(self, deadline)?;
+        read_chunk(self, into)
     }
 
     fn shut(&mut self) {
         // It may be closed already.
         let _ = self.shutdown(Shutdown::Both);
     }
+}
+
+impl Stream for StreamOwned<ClientConnection, TcpStream> {
+    fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.write_all(bytes)
+    }
+
+    /// An alert, or an end without `close_notify`, counts as a close.
+    fn receive(&mut self, into: &mut Vec<u8>, deadline: Instant) -> io::Result<usize> {
+        set_deadline(&self.sock, deadline)?;
+        read_chunk(self, into).or_else(|error| match error.kind() {
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe => Ok(0),
+            _ => Err(error),
+        })
+    }
+
+    fn shut(&mut self) {
+        self.sock.shut();
+    }
+}
+
+fn set_deadline(socket: &TcpStream, deadline: Instant) -> io::Result<()> {
+    let left = deadline.saturating_duration_since(Instant::now());
+    // `set_read_timeout` rejects a timeout of zero.
+    socket.set_read_timeout(Some(left.max(Duration::from_millis(1))))
+}
+
+fn read_chunk(stream: &mut impl Read, into: &mut Vec<u8>) -> io::Result<usize> {
+    let mut chunk = [0; 16 * 1024];
+    let len = stream.read(&mut chunk)?;
+    into.extend_from_slice(&chunk[..len]);
+    Ok(len)
 }
 
 /// One MQTT connection.
@@ -103,6 +132,15 @@ impl Client {
         self.send(&connect.bytes());
         match self.receive() {
             Packet::Connack(connack) => connack,
+            other => panic!("CONNACK expected, not {other:?} [MQTT-3.2.0-1]"),
+        }
+    }
+
+    /// Like `login`, but returns `None` if the server closes the connection instead. Waits until the deadline.
+    pub fn try_login(&mut self, connect: &Connect, deadline: Instant) -> Option<Connack> {
+        self.send_anyway(&connect.bytes());
+        match self.next(deadline)? {
+            Packet::Connack(connack) => Some(connack),
             other => panic!("CONNACK expected, not {other:?} [MQTT-3.2.0-1]"),
         }
     }

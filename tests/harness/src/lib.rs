@@ -6,8 +6,9 @@
 //! - [`field`], [`property`]: the data types and properties of packets.
 //! - [`client`]: a TCP connection with deadlines, and a trace that is printed when a test fails.
 //! - [`websocket`]: the same over WebSocket frames.
-//! - [`server`]: one `carillon dev` per test binary; [`nodes`]: a cluster with three control nodes; [`programs`]:
-//!   third-party clients.
+//! - [`site`]: the fixture of a test, with nodes, their command line and terminals. [`cluster`] runs its processes.
+//! - [`http`], [`mock_server`]: an HTTP client and an HTTP server.
+//! - [`process`]: helper processes; [`programs`]: third-party clients.
 //! - [`answer`]: reads the command line's JSON output.
 //!
 //! `docs/reference/mqtt-conformance.md` says which test checks which statement.
@@ -18,15 +19,17 @@ pub mod build;
 pub mod client;
 pub mod cluster;
 pub mod field;
+pub mod http;
 pub mod machine;
+pub mod mock_server;
 pub mod mutual_tls;
 pub mod network;
-pub mod nodes;
 pub mod packet;
+pub mod process;
 pub mod programs;
 pub mod property;
 pub mod released;
-pub mod server;
+pub mod site;
 pub mod websocket;
 
 use std::{
@@ -75,11 +78,19 @@ pub fn seed() -> u64 {
     std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"))
 }
 
-/// Polls until `is_so` returns true. Panics after a timeout that is long enough for a busy machine.
+/// Polls until `is_so` returns true. See [`wait_for`].
 pub fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
+    wait_for(what, || is_so().then_some(()));
+}
+
+/// Polls until `look` returns something. Panics after a timeout that is long enough for a busy machine.
+pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     const LIMIT: Duration = Duration::from_secs(60);
     let deadline = Instant::now() + LIMIT;
-    while !is_so() {
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
         assert!(Instant::now() < deadline, "timed out after {LIMIT:?} waiting for: {what}");
         thread::sleep(Duration::from_millis(50));
     }

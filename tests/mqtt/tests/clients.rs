@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use harness::{
-    nodes::{Nodes, nodes},
     programs::{passes, script},
+    site::Site,
     unique,
 };
 use rumqttc::{QoS, v5};
@@ -14,15 +14,14 @@ const LIMIT: Duration = Duration::from_secs(15);
 
 #[test]
 fn mosquittos_clients_work() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for (version, checks) in [
         ("3.1", &["qos_both_ways", "retained", "will", "session"][..]),
         ("3.1.1", &["qos_both_ways", "retained", "will", "session"]),
         ("5", &["qos_both_ways", "retained", "will", "session", "shared", "request"]),
     ] {
         let mut arguments = vec![version.to_owned()];
-        arguments.extend((1..=3).map(|id| nodes.mqtt(id).to_string()));
+        arguments.extend((1..=3).map(|id| site.mqtt(id).to_string()));
         passes(&script("mosquitto_checks.sh"), &arguments, checks);
     }
 }
@@ -177,20 +176,19 @@ impl Terminal {
 
 #[test]
 fn rumqttc_works() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for new in [false, true] {
-        runtime.block_on(qos_both_ways(&nodes, new));
-        runtime.block_on(retained_and_will(&nodes, new));
-        runtime.block_on(session_moves(&nodes, new));
+        runtime.block_on(qos_both_ways(&site, new));
+        runtime.block_on(retained_and_will(&site, new));
+        runtime.block_on(session_moves(&site, new));
     }
 }
 
-async fn qos_both_ways(nodes: &Nodes, new: bool) {
+async fn qos_both_ways(site: &Site, new: bool) {
     let topic = unique("rumqttc");
-    let (mut here, _) = Terminal::open(new, &unique("here"), nodes.mqtt(1).port(), false, None).await;
-    let (mut there, _) = Terminal::open(new, &unique("there"), nodes.mqtt(2).port(), false, None).await;
+    let (mut here, _) = Terminal::open(new, &unique("here"), site.mqtt(1).port(), false, None).await;
+    let (mut there, _) = Terminal::open(new, &unique("there"), site.mqtt(2).port(), false, None).await;
     there.subscribe(&topic).await;
     for qos in [1, 2] {
         here.publish(&topic, "x", qos, false).await;
@@ -201,30 +199,30 @@ async fn qos_both_ways(nodes: &Nodes, new: bool) {
     assert_eq!(there.message().await, ("zero".to_owned(), 0, false));
 }
 
-async fn retained_and_will(nodes: &Nodes, new: bool) {
+async fn retained_and_will(site: &Site, new: bool) {
     let topic = unique("rumqttc");
     let (mut dying, _) =
-        Terminal::open(new, &unique("dying"), nodes.mqtt(1).port(), false, Some(&topic)).await;
+        Terminal::open(new, &unique("dying"), site.mqtt(1).port(), false, Some(&topic)).await;
     dying.publish(&topic, "kept", 1, true).await;
-    let (mut listener, _) = Terminal::open(new, &unique("later"), nodes.mqtt(3).port(), false, None).await;
+    let (mut listener, _) = Terminal::open(new, &unique("later"), site.mqtt(3).port(), false, None).await;
     listener.subscribe(&topic).await;
     assert_eq!(listener.message().await, ("kept".to_owned(), 1, true));
     drop(dying);
     assert_eq!(listener.message().await, ("gone".to_owned(), 1, false));
 }
 
-async fn session_moves(nodes: &Nodes, new: bool) {
+async fn session_moves(site: &Site, new: bool) {
     let (topic, id) = (unique("rumqttc"), unique("moving"));
-    let (mut terminal, present) = Terminal::open(new, &id, nodes.mqtt(1).port(), true, None).await;
+    let (mut terminal, present) = Terminal::open(new, &id, site.mqtt(1).port(), true, None).await;
     assert!(!present);
     terminal.subscribe(&topic).await;
     terminal.bye().await;
     let (mut publisher, _) =
-        Terminal::open(new, &unique("publisher"), nodes.mqtt(2).port(), false, None).await;
+        Terminal::open(new, &unique("publisher"), site.mqtt(2).port(), false, None).await;
     for (text, qos) in [("one", 1), ("two", 2), ("three", 1)] {
         publisher.publish(&topic, text, qos, false).await;
     }
-    let (mut terminal, present) = Terminal::open(new, &id, nodes.mqtt(3).port(), true, None).await;
+    let (mut terminal, present) = Terminal::open(new, &id, site.mqtt(3).port(), true, None).await;
     assert!(present);
     for expected in ["one", "two", "three"] {
         assert_eq!(terminal.message().await.0, expected);

@@ -18,10 +18,9 @@ use harness::{
     answer::number,
     build::{self, Connect, Publish, Will},
     client::Client,
-    cluster::Listeners,
-    nodes::{EDGE, Nodes, nodes},
     packet::{PUBACK, PUBCOMP, PUBREC, PUBREL, Packet},
-    property::{self, Properties, id},
+    property::{self, Properties as _, id},
+    site::{EDGE, Site},
     unique,
     websocket::WebSocket,
 };
@@ -31,9 +30,8 @@ const EDGE_LOST_LIMIT: Duration = Duration::from_secs(30);
 
 /// Where the tests of `devices` connect.
 fn on_edges(test: impl FnOnce(&[SocketAddr])) {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    test(&(1..=EDGE).map(|id| nodes.mqtt(id)).collect::<Vec<_>>());
+    let site = Site::shared();
+    test(&(1..=EDGE).map(|id| site.mqtt(id)).collect::<Vec<_>>());
 }
 
 fn open(address: SocketAddr, version: Version) -> Client {
@@ -61,34 +59,20 @@ fn eventually(client: &mut Client, limit: Duration) -> harness::packet::Publish 
     }
 }
 
-/// CONNECT until it is accepted: nodes that are just losing each other refuse for a while.
-fn insist(address: SocketAddr, connect: &Connect) -> (Client, bool) {
-    let deadline = Instant::now() + EDGE_LOST_LIMIT;
-    loop {
-        let (client, answer) = Client::ask(address, connect);
-        if answer.reason == 0 {
-            return (client, answer.session_present);
-        }
-        assert!(Instant::now() < deadline, "still refused: {answer:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 #[test]
 fn a_message_reaches_subscribers_on_every_node() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for version in BOTH {
         let topic = unique("everywhere");
-        let mut subscribers: Vec<Client> = (1..=EDGE).map(|id| open(nodes.mqtt(id), version)).collect();
+        let mut subscribers: Vec<Client> = (1..=EDGE).map(|id| open(site.mqtt(id), version)).collect();
         subscribers.iter_mut().for_each(|one| {
             one.subscribe(&topic, 2);
         });
         // QoS 0 messages follow the filters that nodes tell each other: let them know this one.
-        settle(&nodes, &topic, &mut subscribers);
+        settle(&site, &topic, &mut subscribers);
         for from in 1..=EDGE {
             for qos in [0, 1, 2] {
-                open(nodes.mqtt(from), version).publish(&topic, &format!("{from}/{qos}"), qos);
+                open(site.mqtt(from), version).publish(&topic, &format!("{from}/{qos}"), qos);
                 for subscriber in &mut subscribers {
                     let mut message = subscriber.take();
                     while message.text() == "settle" {
@@ -102,10 +86,10 @@ fn a_message_reaches_subscribers_on_every_node() {
 }
 
 /// Until QoS 0 messages from every node reach every subscriber.
-fn settle(nodes: &Nodes, topic: &str, subscribers: &mut [Client]) {
+fn settle(site: &Site, topic: &str, subscribers: &mut [Client]) {
     let deadline = Instant::now() + Duration::from_secs(20);
     for from in 1..=EDGE {
-        let mut publisher = open(nodes.mqtt(from), V311);
+        let mut publisher = open(site.mqtt(from), V311);
         let mut deaf: BTreeSet<usize> = (0..subscribers.len()).collect();
         while !deaf.is_empty() {
             assert!(Instant::now() < deadline, "QoS 0 of node {from} does not reach {deaf:?}");
@@ -122,8 +106,7 @@ fn settle(nodes: &Nodes, topic: &str, subscribers: &mut [Client]) {
 
 #[test]
 fn a_push_to_an_expression_reaches_exactly_whom_it_means_wherever_they_are() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     let (run, topic) = (unique("run"), unique("news"));
     let id = |kind: &str| format!("{kind}-{run}");
     let (tag, alias) = (format!("run={run}"), format!("user-{run}"));
@@ -133,15 +116,15 @@ fn a_push_to_an_expression_reaches_exactly_whom_it_means_wherever_they_are() {
         ("box", &["--tag", "os=tv"]),
         ("away", &["--tag", "os=tv"]),
     ] {
-        nodes.command(&[&["terminal", "register", &id(kind), "--tag", &tag], labels].concat());
+        site.ok(&[&["terminal", "register", &id(kind), "--tag", &tag], labels].concat());
     }
-    assert!(nodes.command(&["terminal", "get", &id("tv"), "--json"]).contains(&alias));
-    let connect = |kind: &str, node| Client::open_with(nodes.mqtt(node), &Connect::new(V5, &id(kind))).0;
+    assert!(site.ok(&["terminal", "get", &id("tv"), "--json"]).contains(&alias));
+    let connect = |kind: &str, node| site.connect(node, &Connect::new(V5, &id(kind)));
     let (mut tv, mut phone, mut cube) = (connect("tv", 1), connect("phone", 2), connect("box", EDGE));
     let push = |expression: &str, payload: &str| {
         let to = format!("tag:{tag} and ({expression})");
         let push = ["push", "--to", &to, "--topic", &topic, "--payload", payload, "--json"];
-        let answer = nodes.command(&push);
+        let answer = site.ok(&push);
         (number(&answer, "push"), number(&answer, "audience"))
     };
 
@@ -150,12 +133,12 @@ fn a_push_to_an_expression_reaches_exactly_whom_it_means_wherever_they_are() {
     for client in [&mut tv, &mut cube] {
         assert_eq!(client.take().text(), "first");
     }
-    nodes.command(&["status", &first.to_string(), "--watch"]);
+    site.ok(&["status", &first.to_string(), "--watch"]);
     assert_eq!(push(&format!("alias:{alias} and not delivered:{first}"), "second").1, 1);
     assert_eq!(phone.take().text(), "second", "and not the first");
 
     let offline = format!("tag:{tag} and offline");
-    let tried = nodes.command(&["push", "--dry-run", "--to", &offline, "--topic", &topic, "--json"]);
+    let tried = site.ok(&["push", "--dry-run", "--to", &offline, "--topic", &topic, "--json"]);
     assert_eq!(number(&tried, "audience"), 1);
     assert!(tried.contains(&id("away")), "{tried}");
 
@@ -172,13 +155,12 @@ fn a_push_to_an_expression_reaches_exactly_whom_it_means_wherever_they_are() {
 // [MQTT-3.1.4-3], 3.1.1 [MQTT-3.1.4-2].
 #[test]
 fn a_takeover_on_another_node_ends_the_old_connection() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for version in BOTH {
         let connect = Connect::new(version, &unique("takeover")).resume();
-        let (mut old, _) = Client::open_with(nodes.mqtt(1), &connect);
+        let mut old = site.connect(1, &connect);
         for node in [2, EDGE, 3, 1] {
-            let (mut new, answer) = Client::open_with(nodes.mqtt(node), &connect);
+            let (mut new, answer) = Client::open_with(site.mqtt(node), &connect);
             assert!(answer.session_present);
             old.is_thrown_out(&[0x8E]);
             new.ping();
@@ -190,14 +172,13 @@ fn a_takeover_on_another_node_ends_the_old_connection() {
 // [MQTT-4.4.0-1], [MQTT-3.1.2-5].
 #[test]
 fn a_session_moves_to_another_node_with_its_unfinished_deliveries() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for version in BOTH {
         let topic = unique("moves");
-        let mut client = lasting(nodes.mqtt(1), version);
+        let mut client = lasting(site.mqtt(1), version);
         let id = client.id.clone();
         client.subscribe(&topic, 2);
-        let mut publisher = open(nodes.mqtt(2), version);
+        let mut publisher = open(site.mqtt(2), version);
         for (text, qos) in [("acknowledged", 1), ("sent", 1), ("begun", 2), ("received", 2)] {
             publisher.publish(&topic, text, qos);
         }
@@ -212,11 +193,11 @@ fn a_session_moves_to_another_node_with_its_unfinished_deliveries() {
         // A message that the leader has handed to the old edge would come with DUP.
         harness::eventually("the leader knows of the disconnect", || {
             let online = ["push", "--dry-run", "--to", "topic and online", "--topic", &topic, "--json"];
-            number(&nodes.command(&online), "audience") == 0
+            number(&site.ok(&online), "audience") == 0
         });
         publisher.publish(&topic, "meanwhile", 1);
 
-        let mut client = resume(nodes.mqtt(EDGE), version, &id);
+        let mut client = resume(site.mqtt(EDGE), version, &id);
         let (mut again, mut released, mut new) = (Vec::new(), Vec::new(), Vec::new());
         while again.len() + released.len() + new.len() < 4 {
             match client.receive() {
@@ -239,21 +220,20 @@ fn a_session_moves_to_another_node_with_its_unfinished_deliveries() {
 // [MQTT-3.3.1-5], 3.1.1 [MQTT-3.3.1-5].
 #[test]
 fn a_retained_message_is_kept_for_all_nodes() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for version in BOTH {
         for qos in [0, 1, 2] {
             let topic = unique("retained");
-            let mut publisher = open(nodes.mqtt(EDGE), version);
+            let mut publisher = open(site.mqtt(EDGE), version);
             publisher.retain(&topic, "kept", qos);
             publisher.publish(&unique("behind"), "it", 1);
             for node in 1..=EDGE {
-                let mut later = open(nodes.mqtt(node), version);
+                let mut later = open(site.mqtt(node), version);
                 later.subscribe(&topic, 2);
                 let message = later.take();
                 assert_eq!((message.text(), message.qos, message.retain), ("kept".to_owned(), qos, true));
             }
-            open(nodes.mqtt(1), version).retain(&topic, "", 1);
+            open(site.mqtt(1), version).retain(&topic, "", 1);
         }
     }
 }
@@ -261,16 +241,15 @@ fn a_retained_message_is_kept_for_all_nodes() {
 // Section 4.8.2.
 #[test]
 fn a_shared_group_spans_nodes_and_each_message_comes_once() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for qos in [1, 2] {
         let topic = unique("group");
         let filter = format!("$share/g/{topic}");
-        let mut members: Vec<Client> = (1..=EDGE).map(|node| open(nodes.mqtt(node), V5)).collect();
+        let mut members: Vec<Client> = (1..=EDGE).map(|node| open(site.mqtt(node), V5)).collect();
         members.iter_mut().for_each(|member| {
             assert_eq!(member.subscribe(&filter, qos), qos);
         });
-        let mut publisher = open(nodes.mqtt(2), V5);
+        let mut publisher = open(site.mqtt(2), V5);
         let texts: BTreeSet<String> = (0..40).map(|n| n.to_string()).collect();
         texts.iter().for_each(|text| {
             publisher.publish(&topic, text, qos);
@@ -285,15 +264,14 @@ fn a_shared_group_spans_nodes_and_each_message_comes_once() {
 // Section 4.8.2.
 #[test]
 fn a_member_on_another_node_takes_over_what_a_leaving_one_had() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     let topic = unique("takes-over");
     let filter = format!("$share/g/{topic}");
-    let mut first = open(nodes.mqtt(1), V5);
+    let mut first = open(site.mqtt(1), V5);
     first.subscribe(&filter, 1);
-    open(nodes.mqtt(2), V5).publish(&topic, "x", 1);
+    open(site.mqtt(2), V5).publish(&topic, "x", 1);
     assert_eq!(first.message().text(), "x");
-    let mut second = open(nodes.mqtt(EDGE), V5);
+    let mut second = open(site.mqtt(EDGE), V5);
     second.subscribe(&filter, 1);
     first.hang_up();
     assert_eq!(second.take().text(), "x");
@@ -302,23 +280,22 @@ fn a_member_on_another_node_takes_over_what_a_leaving_one_had() {
 // Section 4.8.2.
 #[test]
 fn what_a_member_has_queued_during_a_failover_goes_to_another_member_once() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
+    let mut site = Site::exclusive();
     let topic = unique("queued");
     let filter = format!("$share/g/{topic}");
     let slow = Connect::new(V5, &unique("slow")).with(property::two(id::RECEIVE_MAXIMUM, 1));
-    let (mut slow, _) = insist(nodes.mqtt(EDGE), &slow);
+    let mut slow = site.open(EDGE, &slow);
     slow.subscribe(&filter, 1);
-    let mut publisher = open(nodes.mqtt(EDGE), V5);
+    let mut publisher = open(site.mqtt(EDGE), V5);
     for text in ["written", "queued"] {
         publisher.publish(&topic, text, 1);
     }
     assert_eq!(slow.message().text(), "written");
     for victim in [1, 2, 3] {
-        alone.kill(victim);
-        alone.heal();
+        site.kill(victim);
+        site.heal();
     }
-    let (mut other, _) = insist(nodes.mqtt(EDGE), &Connect::new(V5, &unique("other")));
+    let mut other = site.open(EDGE, &Connect::new(V5, &unique("other")));
     other.subscribe(&filter, 1);
     slow.hang_up();
     assert_eq!(
@@ -348,20 +325,19 @@ fn gather(clients: &mut [Client], count: usize) -> Vec<Vec<String>> {
 // Section 3.1.2.5: a server that dies counts as a connection that is lost.
 #[test]
 fn a_will_is_published_when_its_edge_is_killed() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
+    let mut site = Site::exclusive();
     let topic = unique("will");
-    let mut subscriber = open(nodes.mqtt(1), V5);
+    let mut subscriber = open(site.mqtt(1), V5);
     subscriber.subscribe(&topic, 2);
     let mut dying = Vec::new();
     for version in BOTH {
         let plain = Connect::new(version, &unique("dying"));
         for connect in [plain.clone(), plain.resume()] {
             let will = Will::new(&topic, "gone").qos(1);
-            dying.push(insist(nodes.mqtt(EDGE), &connect.will(will)).0);
+            dying.push(site.open(EDGE, &connect.will(will)));
         }
     }
-    alone.kill(EDGE);
+    site.kill(EDGE);
     for _ in 0..4 {
         assert_eq!(eventually(&mut subscriber, EDGE_LOST_LIMIT).text(), "gone");
     }
@@ -370,14 +346,13 @@ fn a_will_is_published_when_its_edge_is_killed() {
 // [MQTT-4.3.3-10], [MQTT-4.4.0-1]: exactly once, through the loss of the node that held the connection.
 #[test]
 fn qos_2_delivers_exactly_once_through_the_kill_of_an_edge() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
+    let mut site = Site::exclusive();
     for version in BOTH {
         let topic = unique("once");
-        let mut subscriber = lasting(nodes.mqtt(EDGE), version);
+        let mut subscriber = lasting(site.mqtt(EDGE), version);
         let id = subscriber.id.clone();
         subscriber.subscribe(&topic, 2);
-        let mut publisher = lasting(nodes.mqtt(EDGE), version);
+        let mut publisher = lasting(site.mqtt(EDGE), version);
         let publisher_id = publisher.id.clone();
         for (packet, text) in [(1, "sent"), (2, "received"), (3, "released")] {
             publisher.send(&Publish::new(&topic, text).qos(2, packet).bytes(version));
@@ -390,11 +365,11 @@ fn qos_2_delivers_exactly_once_through_the_kill_of_an_edge() {
         subscriber.ack(PUBREL, first[1].id);
         subscriber.acknowledge(&first[2]);
         subscriber.ping();
-        alone.kill(EDGE);
+        site.kill(EDGE);
 
         // The publisher does not know whether its messages arrived: both are sent again, with DUP.
-        let (mut publisher, present) = insist(nodes.mqtt(1), &Connect::new(version, &publisher_id).resume());
-        assert!(present);
+        let (mut publisher, connack) = site.open_session(1, &Connect::new(version, &publisher_id).resume());
+        assert!(connack.session_present);
         for (packet, text) in [(1, "sent"), (2, "received")] {
             publisher.send(&Publish::new(&topic, text).qos(2, packet).dup().bytes(version));
             publisher.ack(PUBREC, packet);
@@ -403,8 +378,8 @@ fn qos_2_delivers_exactly_once_through_the_kill_of_an_edge() {
         }
         publisher.publish(&topic, "fence", 2);
 
-        let (mut subscriber, present) = insist(nodes.mqtt(2), &Connect::new(version, &id).resume());
-        assert!(present);
+        let (mut subscriber, connack) = site.open_session(2, &Connect::new(version, &id).resume());
+        assert!(connack.session_present);
         let (mut texts, mut released) = (Vec::<(String, u16, bool)>::new(), Vec::new());
         while texts.last().is_none_or(|(text, ..)| text != "fence") {
             match subscriber.receive() {
@@ -424,28 +399,27 @@ fn qos_2_delivers_exactly_once_through_the_kill_of_an_edge() {
         assert_eq!(texts[0], ("sent".to_owned(), first[0].id, true));
         assert_eq!(texts.len(), 2, "{texts:?}");
         assert!(released.contains(&first[1].id), "{released:?}");
-        alone.heal();
+        site.heal();
     }
 }
 
 // DESIGN: nothing acknowledged is lost with an edge.
 #[test]
 fn qos_1_messages_survive_the_kill_of_an_edge() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
+    let mut site = Site::exclusive();
     let topic = unique("survive");
-    let mut subscriber = lasting(nodes.mqtt(EDGE), V5);
+    let mut subscriber = lasting(site.mqtt(EDGE), V5);
     let id = subscriber.id.clone();
     subscriber.subscribe(&topic, 1);
-    let mut publisher = open(nodes.mqtt(EDGE), V5);
+    let mut publisher = open(site.mqtt(EDGE), V5);
     for n in 0..20 {
         publisher.publish(&topic, &n.to_string(), 1);
     }
     assert_eq!(subscriber.take().text(), "0");
-    alone.kill(EDGE);
-    open(nodes.mqtt(1), V5).publish(&topic, "fence", 1);
-    let (mut subscriber, present) = insist(nodes.mqtt(2), &Connect::new(V5, &id).resume());
-    assert!(present);
+    site.kill(EDGE);
+    open(site.mqtt(1), V5).publish(&topic, "fence", 1);
+    let (mut subscriber, connack) = site.open_session(2, &Connect::new(V5, &id).resume());
+    assert!(connack.session_present);
     let got: BTreeSet<String> = subscriber.texts_until("fence").into_iter().collect();
     assert!((1..20).all(|n| got.contains(&n.to_string())), "{got:?}");
 }
@@ -453,27 +427,26 @@ fn qos_1_messages_survive_the_kill_of_an_edge() {
 // Sessions, subscriptions and retained messages are the cluster's, not a leader's.
 #[test]
 fn sessions_and_retained_messages_survive_the_kill_of_the_leader() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
+    let mut site = Site::exclusive();
     let topic = unique("leader");
-    let mut subscriber = lasting(nodes.mqtt(EDGE), V5);
+    let mut subscriber = lasting(site.mqtt(EDGE), V5);
     let id = subscriber.id.clone();
     subscriber.subscribe(&topic, 2);
-    open(nodes.mqtt(EDGE), V5).retain(&topic, "kept", 1);
+    open(site.mqtt(EDGE), V5).retain(&topic, "kept", 1);
     assert_eq!(subscriber.take().text(), "kept");
     // Whichever leads: two of them are killed, one after the other, and the leader was one of any two of three at
     // least with the next election.
     for victim in [1, 2] {
-        alone.kill(victim);
-        let (mut publisher, _) = insist(nodes.mqtt(EDGE), &Connect::new(V5, &unique("publisher")));
+        site.kill(victim);
+        let mut publisher = site.open(EDGE, &Connect::new(V5, &unique("publisher")));
         publisher.publish(&topic, &format!("after {victim}"), 2);
-        alone.heal();
+        site.heal();
     }
-    let mut subscriber = insist(nodes.mqtt(3), &Connect::new(V5, &id).resume()).0;
-    let (mut later, _) = insist(nodes.mqtt(3), &Connect::new(V5, &unique("later")));
+    let mut subscriber = site.open(3, &Connect::new(V5, &id).resume());
+    let mut later = site.open(3, &Connect::new(V5, &unique("later")));
     later.subscribe(&topic, 1);
     assert_eq!(later.take().text(), "kept");
-    let mut publisher = open(nodes.mqtt(1), V5);
+    let mut publisher = open(site.mqtt(1), V5);
     publisher.publish(&topic, "fence", 2);
     let got = subscriber.texts_until("fence");
     assert!(got.contains(&"after 1".to_owned()) && got.contains(&"after 2".to_owned()), "{got:?}");
@@ -483,17 +456,16 @@ fn sessions_and_retained_messages_survive_the_kill_of_the_leader() {
 // Section 3.2.2.2: 0x88, in MQTT 3.1.1 return code 3.
 #[test]
 fn connect_without_a_leader_is_refused_as_server_unavailable_in_bounded_time() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
+    let mut site = Site::exclusive();
     // Of three, one is no majority.
-    alone.pause(1);
-    alone.pause(2);
+    site.pause(1);
+    site.pause(2);
     for (version, code) in [(V311, 3), (V5, 0x88)] {
         for node in [3, EDGE] {
             let deadline = Instant::now() + Duration::from_secs(30);
             loop {
                 let start = Instant::now();
-                let mut client = Client::dial(nodes.mqtt(node), version);
+                let mut client = Client::dial(site.mqtt(node), version);
                 client.send(&Connect::new(version, &unique("c")).resume().bytes());
                 let limit = Duration::from_secs(15);
                 let Some(Packet::Connack(answer)) = client.next(start + limit) else {
@@ -513,49 +485,45 @@ fn connect_without_a_leader_is_refused_as_server_unavailable_in_bounded_time() {
 // A cluster of its own is one broker for session expiry too.
 #[test]
 fn a_session_ends_when_its_expiry_passes_on_whatever_node() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     let id = unique("expires");
     let connect =
         Connect { clean: false, ..Connect::new(V5, &id) }.with(property::four(id::SESSION_EXPIRY, 1));
-    Client::open_with(nodes.mqtt(1), &connect).0.bye();
+    site.connect(1, &connect).bye();
     std::thread::sleep(Duration::from_millis(3_000));
-    let (_, answer) = Client::open_with(nodes.mqtt(2), &connect);
+    let (_, answer) = Client::open_with(site.mqtt(2), &connect);
     assert!(!answer.session_present);
     assert_eq!(answer.properties.number(id::ASSIGNED_CLIENT_ID), None);
 }
 
 #[test]
 fn a_will_that_was_discarded_is_not_published_when_the_client_reconnects_during_a_change_of_leader() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
-    let leader = number(&nodes.command(&["cluster", "status", "--json"]), "leader");
+    let mut site = Site::exclusive();
+    let leader = site.leader();
     let (topic, other) = (unique("discarded"), leader % 3 + 1);
-    let mut watcher = open(nodes.mqtt(other), V5);
+    let mut watcher = open(site.mqtt(other), V5);
     watcher.subscribe(&topic, 1);
     // In both directions, because either edge may be the first to find the new leader.
     let connects: Vec<_> = (0..12)
         .map(|n| Connect::new(V5, &unique("tidy")).will(Will::new(&topic, &format!("will {n}")).qos(1)))
         .collect();
     let edges = |n: usize| if n.is_multiple_of(2) { (EDGE, other) } else { (other, EDGE) };
-    let first =
-        connects.iter().enumerate().map(|(n, connect)| Client::open_with(nodes.mqtt(edges(n).0), connect).0);
+    let first = connects.iter().enumerate().map(|(n, connect)| site.connect(edges(n).0, connect));
     let first: Vec<_> = first.collect();
-    alone.kill(leader);
+    site.kill(leader);
     first.into_iter().for_each(Client::bye);
-    let mut again: Vec<_> = (0..connects.len()).map(|n| Client::dial(nodes.mqtt(edges(n).1), V5)).collect();
+    let mut again: Vec<_> = (0..connects.len()).map(|n| Client::dial(site.mqtt(edges(n).1), V5)).collect();
     again.iter_mut().zip(&connects).for_each(|(client, connect)| client.send(&connect.bytes()));
     again.iter_mut().for_each(|client| assert!(matches!(client.receive(), Packet::Connack(_))));
-    insist(nodes.mqtt(other), &Connect::new(V5, &unique("last"))).0.publish(&topic, "end", 1);
+    site.open(other, &Connect::new(V5, &unique("last"))).publish(&topic, "end", 1);
     assert_eq!(watcher.texts_until("end"), [""; 0]);
 }
 
 #[test]
 fn pingreq_is_answered_while_a_publish_waits_for_a_leader() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
-    let (topic, mut client) = (unique("waits"), open(nodes.mqtt(EDGE), V5));
-    (1..EDGE).for_each(|id| alone.pause(id));
+    let mut site = Site::exclusive();
+    let (topic, mut client) = (unique("waits"), open(site.mqtt(EDGE), V5));
+    (1..EDGE).for_each(|id| site.pause(id));
     let (subscribe, publish) = (build::subscribe(V5, 1, &[(&topic, 1)], &[]), Publish::new(&topic, "x"));
     client.send(&[subscribe, publish.bytes(V5)].concat());
     client.ping();
@@ -583,17 +551,18 @@ fn receives(client: &mut Client, sent: &Publish, is_retained: bool) {
 
 #[test]
 fn a_retained_message_of_16_mib_reaches_every_node_with_each_qos_and_survives_a_restart() {
-    let listeners = Listeners { anonymous: true, websocket: true };
-    let nodes = Nodes::start_with_mqtt(listeners, "packet_size_max = \"16MB\"");
+    let mut site = Site::with(3, 1).anonymous().websocket().prepare();
+    (1..=EDGE).for_each(|id| site.configure(id, "mqtt", "packet_size_max = \"16MB\""));
+    site.begin();
     for node in 1..=EDGE {
         harness::eventually("CONNACK announces the setting", || {
-            let (_, answer) = Client::ask(nodes.mqtt(node), &Connect::new(V5, &unique("probe")));
+            let (_, answer) = Client::ask(site.mqtt(node), &Connect::new(V5, &unique("probe")));
             answer.properties.number(id::MAXIMUM_PACKET_SIZE) == Some(PACKET_LEN_MAX as u32)
         });
     }
-    let mut over_websocket = Client::over(Box::new(WebSocket::open(nodes.ws(2))), V5);
+    let mut over_websocket = Client::over(Box::new(WebSocket::open(site.ws(2))), V5);
     assert_eq!(over_websocket.login(&Connect::new(V5, &unique("browser"))).reason, 0);
-    let mut subscribers = [lasting(nodes.mqtt(1), V311), over_websocket, open(nodes.mqtt(3), V5)];
+    let mut subscribers = [lasting(site.mqtt(1), V311), over_websocket, open(site.mqtt(3), V5)];
     for (subscriber, filter) in subscribers.iter_mut().zip(["large/#", "large/#", "$share/workers/large/#"]) {
         assert_eq!(subscriber.subscribe(filter, 2), 2);
     }
@@ -602,16 +571,15 @@ fn a_retained_message_of_16_mib_reaches_every_node_with_each_qos_and_survives_a_
     let retained = [0, 1, 2].map(|qos| largest(&format!("large/{qos}"), qos).retain());
     let relayed = largest("large/relayed", 0);
     for (sent, node) in retained.iter().chain([&relayed]).zip([1, 2, 3, EDGE]) {
-        let mut publisher = open(nodes.mqtt(node), V311);
+        let mut publisher = open(site.mqtt(node), V311);
         assert_eq!(publisher.publish_this(sent), 0);
         subscribers.iter_mut().for_each(|subscriber| receives(subscriber, sent, false));
     }
 
-    let mut alone = nodes.alone();
-    (1..EDGE).for_each(|node| alone.kill(node));
-    drop(alone);
+    (1..EDGE).for_each(|node| site.kill(node));
+    site.heal();
     for (sent, node) in retained.iter().zip([EDGE, 1, 2]) {
-        let (mut late, _) = insist(nodes.mqtt(node), &Connect::new(V5, &unique("late")));
+        let mut late = site.open(node, &Connect::new(V5, &unique("late")));
         assert_eq!(late.subscribe(&String::from_utf8_lossy(&sent.topic), 2), 2);
         receives(&mut late, sent, true);
     }

@@ -1,10 +1,8 @@
 //! Tests with third-party clients that must be installed first (`scripts/setup.sh --interop`). `make interop` runs them.
 
 use harness::{
-    cluster::Listeners,
-    nodes::Nodes,
     programs::{installed, passes, script},
-    server::{Server, server},
+    site::{Site, dev},
 };
 
 const PLAIN: [&str; 4] = ["qos_both_ways", "retained", "will", "session"];
@@ -23,38 +21,38 @@ const GENERATED: [&str; 10] = [
 ];
 
 /// Three nodes that take terminals over TCP and WebSocket.
-fn cluster() -> Nodes {
-    Nodes::start(Listeners { anonymous: true, websocket: true })
+fn cluster() -> Site {
+    Site::with(3, 1).anonymous().websocket().start()
 }
 
-fn arguments(script_name: &str, options: &[&str], nodes: &Nodes, ws: bool) -> Vec<String> {
+fn arguments(script_name: &str, options: &[&str], site: &Site, ws: bool) -> Vec<String> {
     let mut arguments = vec![script(script_name).display().to_string()];
     arguments.extend(options.iter().map(|option| (*option).to_owned()));
-    arguments.extend((1..=3).map(|id| if ws { nodes.ws(id) } else { nodes.mqtt(id) }.to_string()));
+    arguments.extend((1..=3).map(|id| if ws { site.ws(id) } else { site.mqtt(id) }.to_string()));
     arguments
 }
 
 #[test]
 fn paho_mqtt_works() {
-    let nodes = cluster();
+    let site = cluster();
     let python = installed().join("venv/bin/python");
     for (transport, ws) in [("tcp", false), ("websockets", true)] {
-        passes(&python, &arguments("paho_checks.py", &["3.1.1", transport], &nodes, ws), &PLAIN);
-        passes(&python, &arguments("paho_checks.py", &["5", transport], &nodes, ws), &V5);
+        passes(&python, &arguments("paho_checks.py", &["3.1.1", transport], &site, ws), &PLAIN);
+        passes(&python, &arguments("paho_checks.py", &["5", transport], &site, ws), &V5);
     }
-    passes(&python, &arguments("paho_checks.py", &["3.1", "tcp"], &nodes, false), &PLAIN);
+    passes(&python, &arguments("paho_checks.py", &["3.1", "tcp"], &site, false), &PLAIN);
 }
 
 #[test]
 fn gmqtt_works() {
-    let nodes = cluster();
+    let site = cluster();
     let python = installed().join("venv/bin/python");
-    passes(&python, &arguments("gmqtt_checks.py", &[], &nodes, false), &V5[..5]);
+    passes(&python, &arguments("gmqtt_checks.py", &[], &site, false), &V5[..5]);
 }
 
 #[test]
 fn mqtt_js_works() {
-    let nodes = cluster();
+    let site = cluster();
     // Started through env, which finds node and tells it where its packages are.
     let env = std::path::Path::new("/usr/bin/env");
     let packages = installed().join("node/node_modules");
@@ -62,7 +60,7 @@ fn mqtt_js_works() {
     for (transport, ws) in [("tcp", false), ("ws", true)] {
         for (version, checks) in [("3.1.1", &PLAIN[..]), ("5", &V5[..])] {
             let mut all = vec![format!("NODE_PATH={}", packages.display()), "node".to_owned()];
-            all.extend(arguments("mqttjs_checks.js", &[version, transport], &nodes, ws));
+            all.extend(arguments("mqttjs_checks.js", &[version, transport], &site, ws));
             passes(env, &all, checks);
         }
     }
@@ -70,21 +68,21 @@ fn mqtt_js_works() {
 
 #[test]
 fn node_red_gets_each_message_once_at_each_overlapping_subscription() {
-    let server = Server::start_with(&[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true")]);
+    let site = Site::start_dev(&[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true")]);
     let packages = installed().join("node-red");
     assert!(packages.join("node_modules").is_dir(), "no Node-RED: run scripts/setup.sh --interop");
     let arguments = [
         "node".to_owned(),
         script("node_red_checks.mjs").display().to_string(),
         packages.display().to_string(),
-        server.mqtt.to_string(),
+        site.mqtt(1).to_string(),
     ];
     passes(std::path::Path::new("/usr/bin/env"), &arguments, &["retained", "qos_0", "qos_1", "qos_2"]);
 }
 
 /// A script, and where and with what token it calls the API.
 fn api_arguments(script_name: &str) -> Vec<String> {
-    vec![script(script_name).display().to_string(), server().api.to_string(), server().token()]
+    vec![script(script_name).display().to_string(), dev().api(1).to_string(), dev().token().to_owned()]
 }
 
 #[test]

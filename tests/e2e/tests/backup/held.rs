@@ -2,10 +2,13 @@
 
 use std::process::Command;
 
-use harness::eventually;
+use harness::{
+    eventually,
+    site::{Site, printed},
+};
 use serde_json::{Value, json};
 
-use crate::backup::{printed, site::Site};
+use crate::backup::operator::{back_up, grow, new_site, restore, restore_command, restore_status};
 
 /// To everybody, at a time that `date` understands.
 fn schedule(site: &Site, when: &str, payload: &str) -> u64 {
@@ -16,7 +19,7 @@ fn schedule(site: &Site, when: &str, payload: &str) -> u64 {
 
 /// Runs a command on the machine of node 1, on which an hour has passed.
 fn an_hour_later(site: &mut Site, mut command: Command) -> Value {
-    site.cluster.node(1).shift_clock(3_600).unwrap();
+    site.shift_clock(1, 3_600);
     crate::backup::json(
         command.envs(site.cluster.node(1).its_machine().unwrap().environment()).output().unwrap(),
     )
@@ -28,69 +31,64 @@ fn pushes(releases: &Value) -> Vec<u64> {
 
 #[test]
 fn releases_that_came_due_after_the_backup_are_held_until_they_are_recalled_or_released() {
-    let mut site = Site::start(1, 0);
-    let login = site.login("tv");
+    let mut site = new_site(1, 0);
+    let login = site.login("tv").resume();
     let recalled = schedule(&site, "20 minutes", "recalled");
     let wanted = schedule(&site, "30 minutes", "wanted");
     let future = schedule(&site, "5 hours", "future");
-    site.back_up("b");
+    back_up(&site, "b");
     site.ok(&format!("cancel {recalled}"));
-    site.kill(&[1]);
     site.empty(1);
-    let restore = site.restore_with("b", 1, "--json");
+    let restore = restore_command(&site, "b", 1, "--json");
     let said = an_hour_later(&mut site, restore);
-    site.launch(1);
-    site.wait_ready(1);
+    site.restart(1);
 
-    let (mut terminal, _) = site.connect(1, &login);
-    site.push("all", "first");
+    let mut terminal = site.open(1, &login);
+    site.push_news("all", "first");
     assert_eq!(terminal.texts_until("first"), [""; 0]);
     assert_eq!(pushes(&said["held_releases"]), [recalled, wanted]);
     assert_eq!(pushes(&said["scheduled_releases"]), [future]);
-    assert_eq!(site.restored()["held_pushes"], json!([recalled, wanted]));
-    assert!(site.doctor().contains("held-releases"));
+    assert_eq!(restore_status(&site)["held_pushes"], json!([recalled, wanted]));
+    assert!(site.stdout("doctor").contains("held-releases"));
 
     site.ok(&format!("cancel {recalled}"));
     site.ok(&format!("resume {wanted}"));
     assert_eq!(terminal.texts_until("wanted"), [""; 0]);
-    assert!(site.restored().is_null());
+    assert!(restore_status(&site).is_null());
 }
 
 #[test]
 fn a_recovery_holds_them_too() {
-    let mut site = Site::start(2, 0);
+    let mut site = new_site(2, 0);
     site.ok("terminal register tv");
     let due = schedule(&site, "30 minutes", "due");
-    site.kill(&[1, 2]);
+    site.kill_all(&[1, 2]);
     let recover = site.command("recover --config node-1/carillon.toml --json");
     assert_eq!(pushes(&an_hour_later(&mut site, recover)["held_releases"]), [due]);
 }
 
 #[test]
 fn a_cluster_restored_with_hold_delivers_nothing_until_it_is_resumed_whoever_leads() {
-    let mut site = Site::start(2, 0);
-    let login = site.login("tv");
-    let regretted = site.push("all", "regretted");
-    site.push("all", "old");
-    site.connect(1, &site.login("sender")).0.retain("state", "retained", 1);
-    site.back_up("b");
-    site.kill(&[1, 2]);
+    let mut site = new_site(2, 0);
+    let login = site.login("tv").resume();
+    let regretted = site.push_news("all", "regretted");
+    site.push_news("all", "old");
+    site.open(1, &site.login("sender").resume()).retain("state", "retained", 1);
+    back_up(&site, "b");
+    site.kill_all(&[1, 2]);
     site.empty(1);
-    let said = printed(site.restore_with("b", 1, "--hold").output().unwrap());
+    let said = printed(restore(&site, "b", 1, "--hold"));
     assert!(said.contains("all delivery to terminals is paused"), "{said}");
-    site.launch(1);
-    site.wait_ready(1);
-    let (mut terminal, _) = site.connect(1, &login);
+    site.restart(1);
+    let mut terminal = site.open(1, &login);
     terminal.subscribe("state", 1);
     site.ok("push --to all --topic news --payload urgent --urgent");
 
-    site.grow(&[2]);
-    eventually("node 2 leads", || {
-        site.run("cluster transfer-leader 2").status.success() && site.json("cluster status")["leader"] == 2
-    });
+    grow(&mut site, &[2]);
+    site.make_leader(2);
     site.wait_ready(1);
-    let new = site.push("terminal:tv", "new");
-    assert!(site.doctor().contains("PROBLEM delivery-paused"));
+    let new = site.push_news("terminal:tv", "new");
+    assert!(site.stdout("doctor").contains("PROBLEM delivery-paused"));
     // Fails if a message comes before the answer.
     terminal.ping();
     site.ok(&format!("cancel {regretted}"));
@@ -104,17 +102,14 @@ fn a_cluster_restored_with_hold_delivers_nothing_until_it_is_resumed_whoever_lea
 
 #[test]
 fn a_release_that_comes_due_between_the_restore_and_the_first_start_is_held() {
-    let mut site = Site::start(1, 0);
+    let mut site = new_site(1, 0);
     site.ok("terminal register tv");
     let due = schedule(&site, "30 minutes", "due");
-    site.back_up("b");
-    site.kill(&[1]);
+    back_up(&site, "b");
     site.empty(1);
-    printed(site.restore("b", 1));
-    site.cluster.node(1).shift_clock(3_600).unwrap();
-    site.launch(1);
-    site.wait_ready(1);
-    assert_eq!(site.restored()["held_pushes"], json!([due]));
-    let held = || site.runtime.block_on(site.cluster.nodes[0].metric("carillon_held_releases")).unwrap();
-    eventually("the metric shows it", || held() == 1.0);
+    printed(restore(&site, "b", 1, ""));
+    site.shift_clock(1, 3_600);
+    site.restart(1);
+    assert_eq!(restore_status(&site)["held_pushes"], json!([due]));
+    eventually("the metric shows it", || site.metric(1, "carillon_held_releases") == Some(1.0));
 }

@@ -3,39 +3,29 @@
 use std::{fs, io::Read as _, path::PathBuf};
 
 use flate2::read::GzDecoder;
-use harness::{client::Client, cluster::find_binary, released};
+use harness::{client::Client, cluster::find_binary, released, site::Site};
 
-use crate::backup::{is_refused, printed, site::Site};
+use crate::backup::operator::{back_up, back_up_for, new_site, restore_and_start, site_of};
 
 /// Returns a running cluster of `program`, a rehearsal of it, and an admin token that the rehearsal has issued.
 fn rehearse(program: PathBuf) -> (Site, Site, String) {
-    let (production, mut copy) = (Site::start_of(program, 1, 0), Site::start(1, 0));
+    let (production, mut copy) = (site_of(program, 1, 0), new_site(1, 0));
     production.ok("terminal register tv");
-    production.ok(&format!("backup --out {0}/b --recipient @{0}/backup.pub", copy.dir.display()));
-    fs::copy(production.dir.join("admin.token"), copy.dir.join("admin.token")).unwrap();
-    assert!(replace(&mut copy, "b", "--rehearsal").contains("signs with a new key"));
-    let token = copy.json("token tester --scope admin --all-apps")["token"].as_str().unwrap().to_owned();
+    back_up_for(&production, &copy);
+    assert!(restore_and_start(&mut copy, "b", "--rehearsal").contains("signs with a new key"));
+    let token = copy.issue("token tester --scope admin --all-apps");
     copy.ok(&format!("app list --token {token}"));
     (production, copy, token)
-}
-
-fn replace(site: &mut Site, backup: &str, options: &str) -> String {
-    site.kill(&[1]);
-    site.empty(1);
-    let said = printed(site.restore_with(backup, 1, options).output().unwrap());
-    site.launch(1);
-    site.wait_ready(1);
-    said
 }
 
 #[test]
 fn production_refuses_the_tokens_and_credentials_of_a_rehearsal_of_any_level() {
     for program in released::all().unwrap().into_iter().skip(1).chain([find_binary().unwrap()]) {
         let (production, copy, token) = rehearse(program);
-        is_refused(production.run(&format!("app list --token {token}")), "unknown key");
-        production.connect(1, &production.login("tv"));
-        let login = copy.login("tv");
-        copy.connect(1, &login);
+        production.refuses(&format!("app list --token {token}"), "unknown key");
+        production.open(1, &production.login("tv").resume());
+        let login = copy.login("tv").resume();
+        copy.open(1, &login);
         assert_ne!(Client::ask(production.mqtt(1), &login).1.reason, 0);
     }
 }
@@ -44,13 +34,13 @@ fn production_refuses_the_tokens_and_credentials_of_a_rehearsal_of_any_level() {
 fn a_cluster_restored_from_the_backup_of_a_rehearsal_refuses_its_tokens() {
     let (_production, mut copy, token) = rehearse(find_binary().unwrap());
     copy.ok("key rotate");
-    let later = copy.json("token later --scope admin --all-apps")["token"].as_str().unwrap().to_owned();
-    copy.back_up("of-rehearsal");
-    assert!(replace(&mut copy, "of-rehearsal", "").contains("are now void"));
+    let later = copy.issue("token later --scope admin --all-apps");
+    back_up(&copy, "of-rehearsal");
+    assert!(restore_and_start(&mut copy, "of-rehearsal", "").contains("are now void"));
     for token in [token, later] {
-        is_refused(copy.run(&format!("app list --token {token}")), "unknown key");
+        copy.refuses(&format!("app list --token {token}"), "unknown key");
     }
-    copy.connect(1, &copy.login("tv"));
+    copy.open(1, &copy.login("tv").resume());
 }
 
 #[test]

@@ -7,9 +7,16 @@ use std::{
 };
 
 use cluster_proto::Level;
-use harness::{cluster::find_binary, eventually, released};
+use harness::{
+    cluster::find_binary,
+    eventually, released,
+    site::{Site, assert_refused, printed},
+};
 
-use crate::backup::{is_refused, json, printed, site::Site};
+use crate::backup::{
+    json,
+    operator::{new_site, restore, site_of},
+};
 
 const LIST_PUSH: &str = "push --to terminal:tv,nobody --topic news";
 const ZERO_TTL_PUSH: &str = "push --to all --topic news --ttl 0s --idempotency-key k --json";
@@ -17,7 +24,7 @@ const ZERO_TTL_PUSH: &str = "push --to all --topic news --ttl 0s --idempotency-k
 /// A single node of the release with this place in the order of releases, and that release's program.
 fn start(release: usize) -> Option<(Site, PathBuf)> {
     let program = released::all().unwrap().into_iter().nth(release)?;
-    let site = Site::start_of(program.clone(), 1, 0);
+    let site = site_of(program.clone(), 1, 0);
     site.ok("terminal register tv");
     Some((site, program))
 }
@@ -29,11 +36,8 @@ fn run_with(program: &Path, site: &Site, line: &str) -> Output {
 }
 
 fn upgrade(site: &mut Site) {
-    site.runtime.block_on(site.cluster.node(1).stop()).unwrap();
-    site.cluster.node(1).set_binary(&find_binary().unwrap());
-    site.launch(1);
-    site.wait_ready(1);
-    eventually("the level is raised", || site.run("token new --scope send").status.success());
+    site.restart_with(1, &find_binary().unwrap());
+    eventually("the level is raised", || site.succeeds("token new --scope send"));
 }
 
 #[test]
@@ -43,17 +47,17 @@ fn back_ends_of_the_first_release_keep_their_results_and_read_no_payloads() {
     let with_token = |line: &str| format!("{line} --token {}", token.trim());
     let first = json(run_with(&old, &site, ZERO_TTL_PUSH));
     for option in ["--ttl 0s", "--label a=b"] {
-        is_refused(site.run(&format!("push --to all --topic news {option}")), "UPGRADE_UNFINISHED");
+        site.refuses(&format!("push --to all --topic news {option}"), "UPGRADE_UNFINISHED");
     }
-    is_refused(site.run("app update default --unknown-ids skip"), "needs 0.3.0");
+    site.refuses("app update default --unknown-ids skip", "needs 0.3.0");
 
     upgrade(&mut site);
     for retry in [site.run(&with_token(ZERO_TTL_PUSH)), run_with(&old, &site, &with_token(ZERO_TTL_PUSH))] {
         let retry = json(retry);
         assert_eq!((&retry["push"], &retry["repeated"]), (&first["push"], &true.into()));
     }
-    is_refused(run_with(&old, &site, &with_token(LIST_PUSH)), "TERMINAL_NOT_FOUND");
-    is_refused(site.run(&with_token("events")), "SCOPE_MISSING");
+    assert_refused(run_with(&old, &site, &with_token(LIST_PUSH)), "TERMINAL_NOT_FOUND");
+    site.refuses(&with_token("events"), "SCOPE_MISSING");
 }
 
 #[test]
@@ -64,7 +68,7 @@ fn back_ends_of_the_second_release_keep_their_results_and_rights() {
     let first = json(run_with(&old, &site, ZERO_TTL_PUSH));
     // The old node would add this step without its condition.
     let narrow_step = "login add passwd --user-prefix tv-";
-    is_refused(site.run(narrow_step), "UPGRADE_UNFINISHED");
+    site.refuses(narrow_step, "UPGRADE_UNFINISHED");
 
     upgrade(&mut site);
     site.ok(narrow_step);
@@ -87,17 +91,17 @@ fn back_ends_of_the_third_release_keep_their_results_and_send_tokens() {
         let retry = json(retry);
         assert_eq!((&retry["push"], &retry["repeated"]), (&first["push"], &true.into()));
     }
-    is_refused(run_with(&old, &site, &with_token("events")), "SCOPE_MISSING");
+    assert_refused(run_with(&old, &site, &with_token("events")), "SCOPE_MISSING");
 }
 
 #[test]
 fn older_command_lines_take_whole_backups_and_refuse_to_restore_them() {
     // The first release had no backups.
     for old in released::all().unwrap().into_iter().skip(1) {
-        let mut site = Site::start(1, 0);
+        let mut site = new_site(1, 0);
         site.ok("terminal register tv");
-        eventually("the level is raised", || site.run("cluster settings --retention 90d").status.success());
-        let push = site.push("all", "kept");
+        eventually("the level is raised", || site.succeeds("cluster settings --retention 90d"));
+        let push = site.push_news("all", "kept");
         let taken = json(run_with(&old, &site, "backup --out b --recipient @backup.pub --json"));
         printed(run_with(&old, &site, "backup verify --from b --identity backup.key"));
         let verified = site.json("backup verify --from b --identity backup.key");
@@ -106,18 +110,16 @@ fn older_command_lines_take_whole_backups_and_refuse_to_restore_them() {
             (&taken["digest"], &Level::NEWEST.number().into())
         );
 
-        site.kill(&[1]);
         site.empty(1);
-        is_refused(
+        assert_refused(
             run_with(&old, &site, "restore --from b --identity backup.key --data-dir node-1/data"),
             "9",
         );
         let data = site.cluster.node(1).data_dir();
         assert!(fs::read_dir(data).unwrap().all(|file| file.unwrap().file_name() == "LOCK"));
 
-        printed(site.restore("b", 1));
-        site.launch(1);
-        site.wait_ready(1);
+        printed(restore(&site, "b", 1, ""));
+        site.restart(1);
         assert_eq!(site.count(push, "pending"), 1);
         assert!(site.ok("cluster settings").contains("90d"));
         // A backup without the CA would pause outbound traffic.

@@ -2,9 +2,12 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Command};
 
-use harness::eventually;
+use harness::{
+    eventually,
+    site::{Site, assert_refused, printed},
+};
 
-use crate::backup::{is_refused, printed, site::Site};
+use crate::backup::operator::{new_site, restore_and_start};
 
 /// No test crosses the end of such a period.
 const RARELY: &str = "--backup-every 36500d";
@@ -16,7 +19,7 @@ fn schedule(site: &Site, options: &str) -> PathBuf {
     let key = fs::read_to_string(site.dir.join("backup.pub")).unwrap();
     let line =
         format!("cluster settings --backup-url file://{} --backup-recipients {}", dir.display(), key.trim());
-    eventually("the level is raised", || site.json("cluster status")["level"].as_u64() >= Some(9));
+    site.wait_for_level();
     site.ok(&format!("{line} {options}"));
     dir
 }
@@ -32,17 +35,9 @@ fn store_now(site: &Site) -> String {
     site.json("backup now")["url"].as_str().unwrap().to_owned()
 }
 
-fn restore_and_start(site: &mut Site, from: &str, options: &str) {
-    site.kill(&[1]);
-    site.empty(1);
-    printed(site.restore_with(from, 1, options).output().unwrap());
-    site.launch(1);
-    site.wait_ready(1);
-}
-
 #[test]
 fn backups_are_stored_pruned_listed_and_restored_from_a_directory() {
-    let mut site = Site::start(1, 0);
+    let mut site = new_site(1, 0);
     site.ok("terminal register tv");
     let dir = schedule(&site, "--backup-every 1s --backup-keep 2");
     fs::write(dir.join("carillon-manual.backup"), "not the cluster's").unwrap();
@@ -51,7 +46,7 @@ fn backups_are_stored_pruned_listed_and_restored_from_a_directory() {
 
     site.ok("cluster settings --backup-every 0s");
     let earlier = store_now(&site);
-    let push = site.push("all", "kept");
+    let push = site.push_news("all", "kept");
     let newest = store_now(&site);
     assert_eq!(verified(&site), [earlier.as_str(), newest.as_str()]);
     assert_eq!(site.json("backup list"), site.json("backup list --from store"));
@@ -61,7 +56,7 @@ fn backups_are_stored_pruned_listed_and_restored_from_a_directory() {
     printed(
         Command::new("sha256sum").args(["-c", &format!("{file}.sha256")]).current_dir(&dir).output().unwrap(),
     );
-    is_refused(site.run("backup verify --from store"), "is encrypted");
+    site.refuses("backup verify --from store", "is encrypted");
     assert_ne!(
         site.json(&format!("backup verify --from {earlier} --identity backup.key"))["last_push"],
         push
@@ -73,64 +68,59 @@ fn backups_are_stored_pruned_listed_and_restored_from_a_directory() {
 
 #[test]
 fn a_new_or_restarted_leader_neither_repeats_nor_skips_a_backup() {
-    let mut site = Site::start(3, 0);
+    let mut site = new_site(3, 0);
     schedule(&site, RARELY);
-    let leader = |site: &Site| site.json("cluster status")["leader"].as_u64().unwrap();
-    eventually("the first backup is recorded", || {
-        let node = &site.cluster.nodes[leader(&site) as usize - 1];
-        site.runtime.block_on(node.page("/metrics")).unwrap().contains("\ncarillon_backup_size_bytes ")
-    });
+    let has_record = |site: &Site, id| site.metric(id, "carillon_backup_size_bytes").is_some();
+    eventually("the first backup is recorded", || has_record(&site, site.leader()));
 
-    site.kill(&[1, 2, 3]);
+    site.kill_all(&[1, 2, 3]);
     (1..=3).for_each(|id| site.launch(id));
     (1..=3).for_each(|id| site.wait_ready(id));
     site.ok("cluster transfer-leader");
-    let node = &site.cluster.nodes[leader(&site) as usize - 1];
-    eventually("the new leader has the record", || {
-        site.runtime.block_on(node.page("/metrics")).unwrap().contains("\ncarillon_backup_size_bytes ")
-    });
+    let leader = site.leader();
+    eventually("the new leader has the record", || has_record(&site, leader));
     store_now(&site);
     assert_eq!(verified(&site).len(), 2);
 
     site.ok("cluster settings --backup-every 1s");
-    site.kill(&[leader(&site)]);
+    site.kill(site.leader());
     let before = verified(&site).len();
     eventually("the next leader continues", || verified(&site).len() >= before + 2);
 }
 
 #[test]
 fn an_unusable_location_is_a_finding_and_costs_no_backup() {
-    let site = Site::start(1, 0);
-    is_refused(site.run("backup now"), "BACKUP_URL_MISSING");
+    let site = new_site(1, 0);
+    site.refuses("backup now", "BACKUP_URL_MISSING");
     let dir = schedule(&site, "--backup-every 0s --backup-keep 1");
-    is_refused(site.run("cluster settings --reset backup.recipients"), "always encrypted");
-    is_refused(site.run("cluster settings --backup-url backups"), "file:///DIRECTORY");
+    site.refuses("cluster settings --reset backup.recipients", "always encrypted");
+    site.refuses("cluster settings --backup-url backups", "file:///DIRECTORY");
     let good = store_now(&site);
 
     let away = site.dir.join("away");
     fs::rename(&dir, &away).unwrap();
-    is_refused(site.run("backup now"), "does not exist");
-    assert!(site.doctor().contains("backup-store"));
+    site.refuses("backup now", "does not exist");
+    assert!(site.stdout("doctor").contains("backup-store"));
     assert!(away.join(good.rsplit('/').next().unwrap()).exists());
     fs::rename(&away, &dir).unwrap();
-    eventually("a retry clears the finding", || !site.doctor().contains("backup-store"));
+    eventually("a retry clears the finding", || !site.stdout("doctor").contains("backup-store"));
 
     site.ok(&format!("cluster settings --backup-url {}", site.cluster.nodes[0].data_dir().display()));
-    eventually("the probe reports the directory", || site.doctor().contains("within node.data_dir"));
-    is_refused(site.run("backup now"), "within node.data_dir");
+    eventually("the probe reports the directory", || site.stdout("doctor").contains("within node.data_dir"));
+    site.refuses("backup now", "within node.data_dir");
 }
 
 #[test]
 fn a_rehearsal_and_a_paused_cluster_store_nothing_and_a_successor_keeps_the_old_backups() {
-    let mut site = Site::start(1, 0);
+    let mut site = new_site(1, 0);
     schedule(&site, "--backup-every 0s --backup-keep 1");
     let old = store_now(&site);
 
     restore_and_start(&mut site, "store", "--rehearsal");
-    is_refused(site.run("backup now"), "REHEARSAL");
+    site.refuses("backup now", "REHEARSAL");
     restore_and_start(&mut site, "store", "--hold");
     site.ok(&format!("cluster settings {RARELY}"));
-    is_refused(site.run("backup now"), "OUTBOUND_PAUSED");
+    site.refuses("backup now", "OUTBOUND_PAUSED");
     assert_eq!(verified(&site), [old.as_str()]);
 
     site.ok("cluster resume");
@@ -141,12 +131,12 @@ fn a_rehearsal_and_a_paused_cluster_store_nothing_and_a_successor_keeps_the_old_
 
 #[test]
 fn a_backup_token_takes_backups_at_any_node_and_can_do_nothing_else() {
-    let mut site = Site::start(1, 1);
+    let mut site = new_site(1, 1);
     schedule(&site, "--backup-every 0s");
-    is_refused(site.run("token job --scope backup"), "--all-apps");
+    site.refuses("token job --scope backup", "--all-apps");
     let token = site.ok("token job --scope backup --all-apps");
     for id in [1, 2] {
-        site.called = Some(id);
+        site.call(id);
         let run = |line: &str| site.run(&format!("{line} --token {}", token.trim()));
         for line in ["backup --out b --recipient @backup.pub", "backup now", "backup list"] {
             printed(run(line));
@@ -154,7 +144,7 @@ fn a_backup_token_takes_backups_at_any_node_and_can_do_nothing_else() {
         for line in
             ["cluster status", "terminal list", "cluster settings --backup-keep 1", "token more --scope read"]
         {
-            is_refused(run(line), "SCOPE_MISSING");
+            assert_refused(run(line), "SCOPE_MISSING");
         }
     }
     assert!(site.ok("audit").contains("backup.store"));

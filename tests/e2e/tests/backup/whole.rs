@@ -8,9 +8,13 @@ use chaos_tests::{
     terminal::{Handle, Profile},
     world::World,
 };
-use harness::eventually;
+use harness::{
+    eventually,
+    site::{Site, printed},
+};
+use tokio::runtime::Runtime;
 
-use crate::backup::{printed, site::Site};
+use crate::backup::operator::{back_up, grow, new_site, restore};
 
 const TERMINALS: u32 = 1_000;
 /// So many are away while the last pushes are accepted.
@@ -22,15 +26,17 @@ struct Fleet {
     handles: Vec<Handle>,
     /// By their keys.
     accepted: Vec<u64>,
+    _runtime: Runtime,
 }
 
 impl Fleet {
     fn connect(site: &Site) -> Self {
-        let _inside = site.runtime.enter();
+        let runtime = Runtime::new().unwrap();
+        let _inside = runtime.enter();
         let (api, world) = (Api::new(&site.cluster).unwrap(), Arc::new(World::default()));
         world.set_calm(true);
         let terminals: Vec<_> = (0..TERMINALS).map(Terminal).collect();
-        let tokens = site.runtime.block_on(api.credentials(&terminals)).unwrap();
+        let tokens = runtime.block_on(api.credentials(&terminals)).unwrap();
         let edges: Vec<_> = site.cluster.nodes.iter().map(|node| node.at(node.ports.mqtt)).collect();
         let start = |(terminal, token)| {
             let filters = vec!["news".to_owned()];
@@ -45,7 +51,7 @@ impl Fleet {
         };
         let handles = terminals.into_iter().zip(tokens).map(start).collect();
         eventually("all have subscribed", || world.subscribers("news").len() == TERMINALS as usize);
-        Self { world, handles, accepted: Vec::new() }
+        Self { world, handles, accepted: Vec::new(), _runtime: runtime }
     }
 
     /// To everybody, by name and by subscription in turn.
@@ -88,7 +94,7 @@ impl Fleet {
 
 #[test]
 fn three_nodes_with_a_thousand_terminals_are_backed_up_drained_lost_restored_and_whole() {
-    let mut site = Site::start(3, 0);
+    let mut site = new_site(3, 0);
     let mut fleet = Fleet::connect(&site);
     fleet.push(&site);
     let mut backup = site.command("backup --out first --recipient @backup.pub").spawn().unwrap();
@@ -111,14 +117,13 @@ fn three_nodes_with_a_thousand_terminals_are_backed_up_drained_lost_restored_and
     fleet.push(&site);
     fleet.push(&site);
     let settings = site.json("cluster settings --retained-max 77");
-    assert_eq!(site.back_up("last")["last_push"], *fleet.accepted.last().unwrap());
-    site.kill(&[1, 2, 3]);
+    assert_eq!(back_up(&site, "last")["last_push"], *fleet.accepted.last().unwrap());
+    site.kill_all(&[1, 2, 3]);
     [1, 2, 3].into_iter().for_each(|id| site.empty(id));
 
-    printed(site.restore("last", 1));
-    site.launch(1);
-    site.wait_ready(1);
-    site.grow(&[2, 3]);
+    printed(restore(&site, "last", 1, ""));
+    site.restart(1);
+    grow(&mut site, &[2, 3]);
     assert_eq!(site.json("cluster settings"), settings);
     fleet.handles.iter().for_each(|handle| handle.set_online(true));
     fleet.wait_online(TERMINALS as usize);

@@ -23,8 +23,8 @@ fn every_kept_backup_is_restored_whole() {
         println!("{}", backup.display());
         let name = backup.file_stem().and_then(|name| name.to_str()).expect("a name");
         let source = directory::of(if name.starts_with("level-") { FIRST_RELEASE } else { name });
-        let (node, facts) = directory::open_after(&source, LATER_S, |node| restore(&backup, node));
-        is_whole(&node, &facts);
+        let (site, facts) = directory::open_after(&source, LATER_S, |node| restore(&backup, node));
+        is_whole(&site, &facts);
     }
 }
 
@@ -40,10 +40,10 @@ fn restore(backup: &Path, node: &Node) {
 
 /// Takes a backup of the kept data directory of `release`.
 pub(crate) fn keep(release: &str) {
-    let (node, _) = directory::open(&directory::of(release));
+    let (site, _) = directory::open(&directory::of(release));
     let identity = fs::read_to_string(format!("{FOLDER}/identity.txt")).expect("the key");
     let recipient = identity.lines().find_map(|line| line.strip_prefix("# public key: ")).expect("its half");
-    node.command(&["backup", "--recipient", recipient, "--out", &format!("{FOLDER}/{release}.backup")]);
+    site.ok(&["backup", "--recipient", recipient, "--out", &format!("{FOLDER}/{release}.backup")]);
 }
 
 #[test]
@@ -53,11 +53,11 @@ fn a_restored_backup_of_the_first_level_counts_as_a_direct_upgrade() {
         let prepare = |node: &Node| restore(Path::new(&backup), node);
         directory::open_after(&directory::of(FIRST_RELEASE), LATER_S, prepare).0
     };
-    let node = restored(6);
-    habits::unknown_ids_are_refused(&node);
-    habits::a_push_with_a_time_to_live_of_0_is_recognised(&node);
+    let site = restored(6);
+    habits::unknown_ids_are_refused(&site);
+    habits::a_push_with_a_time_to_live_of_0_is_recognised(&site);
 
-    let node = restored(7);
-    node.command(&["push", "--to", "terminal:tv-2,nobody", "--topic", "news"]);
-    habits::a_push_with_a_time_to_live_of_0_is_recognised(&node);
+    let site = restored(7);
+    site.ok("push --to terminal:tv-2,nobody --topic news");
+    habits::a_push_with_a_time_to_live_of_0_is_recognised(&site);
 }

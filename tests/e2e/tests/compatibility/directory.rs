@@ -7,15 +7,8 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use harness::{
-    cluster::{Cluster, Listeners, Node, Setup, find_binary},
-    nodes::Nodes,
-    released,
-    server::scratch,
-    unique,
-};
+use harness::{cluster::Node, released, site::Site};
 use serde_json::Value;
-use tokio::runtime::Runtime;
 
 /// In the folder of a release: the directory `data` of its node, and beside it `facts.json`, and `position`, the last one
 /// and its digest.
@@ -54,37 +47,25 @@ fn succeed(command: &mut Command) {
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// A node on its own.
-pub(crate) fn setup() -> Setup<'static> {
-    let listeners = Listeners { anonymous: true, websocket: false };
-    Setup { binary: find_binary().expect("the product"), control: 1, edges: 0, listeners, settings: "" }
-}
-
 pub(crate) fn now_s() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs().try_into().expect("small")
 }
 
 /// Starts the product on a copy, and answers it with the facts. Its clock goes on where that of the killed node stopped:
 /// nothing has expired, whenever this runs.
-pub(crate) fn open(packed: &Path) -> (Nodes, Value) {
+pub(crate) fn open(packed: &Path) -> (Site, Value) {
     open_after(packed, 0, |_| {})
 }
 
 /// The same so much later, and the node is prepared first.
-pub(crate) fn open_after(packed: &Path, later_s: i64, prepare: impl FnOnce(&Node)) -> (Nodes, Value) {
-    let dir = scratch(&unique("kept"));
-    let runtime = Runtime::new().expect("a runtime");
-    let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup())).expect("prepare");
-    let node_dir = cluster.node(1).data_dir().parent().expect("a node's directory").to_owned();
-    let facts = unpack(packed, &node_dir);
-    fs::write(dir.join("admin.token"), facts["admin_token"].as_str().expect("a token")).expect("write");
-    runtime.block_on(async {
-        let killed_at_s = facts["killed_at_s"].as_i64().expect("a time");
-        // Rounded up: a clock that is behind the last entry makes the node correct every time that it reports.
-        cluster.node(1).shift_clock(killed_at_s + 1 + later_s - now_s()).expect("a clock");
-        prepare(cluster.node(1));
-        cluster.heal().expect("start");
-        cluster.wait_ready().await.expect("it opens what the release stored");
-    });
-    (Nodes::of(runtime, cluster, dir), facts)
+pub(crate) fn open_after(packed: &Path, later_s: i64, prepare: impl FnOnce(&Node)) -> (Site, Value) {
+    let mut site = Site::with(1, 0).anonymous().prepare();
+    let facts = unpack(packed, site.node(1).dir());
+    site.file("admin.token", facts["admin_token"].as_str().expect("a token"));
+    let killed_at_s = facts["killed_at_s"].as_i64().expect("a time");
+    // Rounded up: a clock that is behind the last entry makes the node correct every time that it reports.
+    site.shift_clock(1, killed_at_s + 1 + later_s - now_s());
+    prepare(site.node(1));
+    site.restart(1);
+    (site, facts)
 }

@@ -1,8 +1,6 @@
 //! What a node stores with the features of 0.2.0 and later, and the queries that show it.
 
-use std::{env, fs};
-
-use harness::{V5, build::Connect, client::Client, nodes::Nodes, unique};
+use harness::{V5, build::Connect, site::Site};
 
 /// Commands whose results must be the same in every later release.
 pub(crate) const QUERIES: [&str; 12] = [
@@ -33,17 +31,14 @@ const COMMANDS: [&str; 10] = [
     "key rotate",
 ];
 
-pub(crate) fn store(node: &Nodes) {
+pub(crate) fn store(site: &Site) {
     for line in COMMANDS {
-        node.command(&line.split(' ').collect::<Vec<_>>());
+        site.ok(line);
     }
-    node.command(&["login", "rules", "set", "--app", "fleet", "allow all devices/{terminal}/#"]);
-    let password = env::temp_dir().join(unique("password"));
-    fs::write(&password, "secret").expect("write");
-    let file = password.to_str().expect("UTF-8");
-    node.command(&["login", "passwd", "set", "ada", "--app", "fleet", "--password-file", file]);
-    fs::remove_file(password).expect("remove");
-    let (mut sensor, _) = Client::open_with(node.mqtt(1), &Connect::new(V5, "sensor"));
+    site.ok(&["login", "rules", "set", "--app", "fleet", "allow all devices/{terminal}/#"]);
+    let file = site.file("password", "secret");
+    site.ok(&["login", "passwd", "set", "ada", "--app", "fleet", "--password-file", &file]);
+    let mut sensor = site.connect(1, &Connect::new(V5, "sensor"));
     sensor.publish("alarms", "smoke", 1);
     sensor.bye();
 }

@@ -22,14 +22,10 @@ use harness::{
     answer::{number, text},
     build::{self, Connect, Publish},
     client::Client,
-    cluster::Cluster,
-    nodes::Nodes,
     packet::{PUBCOMP, PUBREC, PUBREL, Packet},
-    server::scratch,
-    unique,
+    site::Site,
 };
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
 use self::scene::NOT_RELEASED;
 
@@ -39,31 +35,31 @@ fn what_a_killed_node_of_an_earlier_release_stored_is_whole() {
     assert!(!kept.is_empty(), "no release is kept");
     for packed in kept {
         println!("{}", packed.display());
-        let (node, facts) = directory::open(&packed);
-        is_whole(&node, &facts);
+        let (site, facts) = directory::open(&packed);
+        is_whole(&site, &facts);
     }
 }
 
-fn is_whole(node: &Nodes, facts: &Value) {
+fn is_whole(site: &Site, facts: &Value) {
     for answer in facts["answers"].as_array().expect("answers") {
-        answers::assert_same(&|arguments| node.command(arguments), answer);
+        answers::assert_same(&|arguments| site.ok(arguments), answer);
     }
-    a_credential_lets_its_terminal_in(node, &facts["credential"]);
-    exchanges_go_on(node, &facts["exchanges"]);
-    a_will_is_published_and_another_waits(node);
-    everything_retained_is_told(node);
+    a_credential_lets_its_terminal_in(site, &facts["credential"]);
+    exchanges_go_on(site, &facts["exchanges"]);
+    a_will_is_published_and_another_waits(site);
+    everything_retained_is_told(site);
 }
 
-fn a_credential_lets_its_terminal_in(node: &Nodes, credential: &Value) {
+fn a_credential_lets_its_terminal_in(site: &Site, credential: &Value) {
     let [terminal, token] = ["terminal", "token"].map(|name| credential[name].as_str().expect("a text"));
     let connect = Connect::new(V5, terminal);
-    assert_eq!(Client::ask(node.mqtt(1), &connect.login("default", token)).1.reason, 0);
+    assert_eq!(site.connack(1, &connect.login("default", token)), 0);
     let other = Connect::new(V5, "tv-5").login("default", token);
-    assert_eq!(Client::ask(node.mqtt(1), &other).1.reason, 0x87, "it is for {terminal} only");
+    assert_eq!(site.connack(1, &other), 0x87, "it is for {terminal} only");
 }
 
-fn exchanges_go_on(node: &Nodes, ids: &Value) {
-    let (mut client, connack) = Client::open_with(node.mqtt(1), &Connect::new(V5, "half-way").resume());
+fn exchanges_go_on(site: &Site, ids: &Value) {
+    let (mut client, connack) = Client::open_with(site.mqtt(1), &Connect::new(V5, "half-way").resume());
     assert!(connack.session_present);
     let (mut again, mut released) = (Vec::new(), Vec::new());
     while again.len() + released.len() < 3 {
@@ -81,16 +77,16 @@ fn exchanges_go_on(node: &Nodes, ids: &Value) {
     assert_eq!(client.ack(PUBCOMP, NOT_RELEASED).reason, 0);
 }
 
-fn a_will_is_published_and_another_waits(node: &Nodes) {
-    let (mut successor, connack) = Client::open_with(node.mqtt(1), &Connect::new(V5, "heir").resume());
+fn a_will_is_published_and_another_waits(site: &Site) {
+    let (mut successor, connack) = Client::open_with(site.mqtt(1), &Connect::new(V5, "heir").resume());
     assert!(connack.session_present);
     assert_eq!(successor.take().text(), "died with its node");
-    Client::open(node.mqtt(1), V5).publish("shared", "nothing else came before", 1);
+    Client::open(site.mqtt(1), V5).publish("shared", "nothing else came before", 1);
     assert_eq!(successor.take().text(), "nothing else came before");
 }
 
-fn everything_retained_is_told(node: &Nodes) {
-    let mut newcomer = Client::open(node.mqtt(1), V5);
+fn everything_retained_is_told(site: &Site) {
+    let mut newcomer = Client::open(site.mqtt(1), V5);
     newcomer.subscribe("kept/#", 2);
     let mut told: Vec<String> = (0..4).map(|_| newcomer.message().text()).collect();
     told.sort_unstable();
@@ -101,29 +97,27 @@ fn everything_retained_is_told(node: &Nodes) {
 #[ignore = "writes what is kept of a release"]
 fn keep() {
     let release = env::var("RELEASE").expect("RELEASE is the commit after which the folder is named");
-    let (dir, runtime) = (scratch(&unique("keep")), Runtime::new().expect("a runtime"));
-    let mut cluster = runtime.block_on(Cluster::start_from(&dir, &directory::setup())).expect("a node");
-    let node_dir = cluster.node(1).data_dir().parent().expect("a directory").to_owned();
-    let node = Nodes::of(runtime, cluster, dir);
-    scene::pushes(&node, "tv");
-    later_features::store(&node);
+    let mut site = Site::with(1, 0).anonymous().start();
+    let node_dir = site.node(1).dir().to_owned();
+    scene::pushes(&site, "tv");
+    later_features::store(&site);
     // It writes its tables when it stops. What follows is in the log alone.
-    node.alone().stop(1);
-    scene::pushes(&node, "radio");
-    scene::retained(&node);
-    let exchanges = scene::exchanges(&node);
-    scene::webhook(&node);
+    site.stop(1);
+    site.heal();
+    scene::pushes(&site, "radio");
+    scene::retained(&site);
+    let exchanges = scene::exchanges(&site);
+    scene::webhook(&site);
     let mut facts = json!({
         "exchanges": { "sent": exchanges.sent, "begun": exchanges.begun, "received": exchanges.received },
-        "credential": credential(&node),
-        "answers": answers(&node),
+        "credential": credential(&site),
+        "answers": answers(&site),
     });
-    let _mourned = scene::wills(&node);
-    let status = node.command(&["cluster", "status", "--local", "--json"]);
-    let mut alone = node.alone();
-    alone.kill(1);
+    let _mourned = scene::wills(&site);
+    let status = site.ok("cluster status --local --json");
+    site.kill(1);
     facts["killed_at_s"] = directory::now_s().into();
-    facts["admin_token"] = alone.admin_token.clone().into();
+    facts["admin_token"] = site.token().into();
     fs::write(node_dir.join("facts.json"), facts.to_string()).expect("write");
     let position = format!("{} {}\n", number(&status, "applied"), text(&status, "digest"));
     fs::write(node_dir.join("position"), position).expect("write");
@@ -131,18 +125,17 @@ fn keep() {
     backups::keep(&release);
 }
 
-fn credential(node: &Nodes) -> Value {
-    let answer = node.command(&["terminal", "credential", "tv-4", "--json"]);
-    json!({ "terminal": "tv-4", "token": text(&answer, "token") })
+fn credential(site: &Site) -> Value {
+    json!({ "terminal": "tv-4", "token": site.credential("tv-4") })
 }
 
 /// Asks for everything, and keeps what is answered.
-fn answers(node: &Nodes) -> Vec<Value> {
-    let ask = |question: &[&str]| answers::ask(&|arguments| node.command(arguments), question);
+fn answers(site: &Site) -> Vec<Value> {
+    let ask = |question: &[&str]| answers::ask(&|arguments| site.ok(arguments), question);
     let order = ["push", "--to", "all", "--topic", "orders", "--idempotency-key", "order-4711"];
-    node.command(&order);
-    let reader = text(&node.command(&["token", "reader", "--scope", "read", "--json"]), "token");
-    let receipts = node.command(&["receipts", "--json"]);
+    site.ok(&order);
+    let reader = site.issue("token reader --scope read");
+    let receipts = site.ok("receipts --json");
     let cursor = text(receipts.lines().nth(20).expect("as many receipts"), "cursor");
     let mut answers = vec![
         ask(&order),

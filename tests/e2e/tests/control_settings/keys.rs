@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use harness::eventually;
+use harness::{eventually, site::Site};
 use wake_mocks::Mock;
 
-use super::{SET_WEB_PUSH, allow, assert_refused, leader, phone, restart, start};
-use crate::{backup::site::Site, receiver::Receiver};
+use super::{SET_WEB_PUSH, allow, phone, start};
+use crate::receiver::Receiver;
 
 /// Writes a key, and returns the configuration that names it.
 fn key_file(site: &Site) -> String {
@@ -24,22 +24,22 @@ fn a_leader_without_the_key_yields_only_to_a_voter_that_has_it() {
     let (mut site, mock, receiver) = (start(3, 0), Mock::start(), Receiver::new(usize::MAX));
     let config = key_file(&site);
     site.cluster.node(1).add_config(&config).unwrap();
-    restart(&mut site, 1);
-    eventually("node 1 leads", || {
-        site.run("cluster transfer-leader 1").status.success() && leader(&site) == Some(1)
-    });
+    site.restart(1);
+    site.make_leader(1);
     site.ok(SET_WEB_PUSH);
     site.ok(&format!("webhook set --fallback {}", receiver.url));
     allow(&site, &mock);
     let device = phone(&site, &mock);
-    eventually("both others report the key", || site.doctor().contains("wake-key, nodes 2, 3"));
+    eventually("both others report the key", || site.stdout("doctor").contains("wake-key, nodes 2, 3"));
     eventually("no transfer to such a node is made", || {
         String::from_utf8_lossy(&site.run("cluster transfer-leader 2").stderr).contains("wake.key_file")
     });
 
     // Without a voter that has the key, the leader stays, and does its other work.
-    site.kill(&[1]);
-    eventually("another node leads", || leader(&site).is_some_and(|id| id != 1));
+    site.kill(1);
+    eventually("another node leads", || {
+        site.json("cluster status")["leader"].as_u64().is_some_and(|id| id != 1)
+    });
     let stable = term(&site);
     site.ok("push --to all --title First --fallback-after 2s");
     eventually("a deadline is processed", || receiver.entries("items").len() == 1);
@@ -47,7 +47,7 @@ fn a_leader_without_the_key_yields_only_to_a_voter_that_has_it() {
 
     site.ok("push --to all --title Second --wake --fallback-after 10m");
     site.launch(1);
-    eventually("the voter with the key leads", || leader(&site) == Some(1));
+    eventually("the voter with the key leads", || site.json("cluster status")["leader"] == 1);
     eventually("the phone is woken", || device.received().len() == 1);
     assert_eq!(receiver.entries("items").len(), 1);
 }
@@ -58,13 +58,13 @@ fn a_key_is_stored_unencrypted_only_in_a_cluster_that_does_not_encrypt() {
     assert!(site.ok(SET_WEB_PUSH).contains("stored: unencrypted"));
     let config = key_file(&site);
     site.cluster.node(1).add_config(&config).unwrap();
-    restart(&mut site, 1);
+    site.restart(1);
     assert_eq!(site.json(SET_WEB_PUSH)["services"][0]["encrypted"], true);
 
     site.cluster.node(1).remove_config(&config).unwrap();
-    restart(&mut site, 1);
+    site.restart(1);
     site.ok("app create other");
-    assert_refused(&site, &format!("{SET_WEB_PUSH} --app other"), "WAKE_KEY_FILE_MISSING");
+    site.refuses(&format!("{SET_WEB_PUSH} --app other"), "WAKE_KEY_FILE_MISSING");
     site.ok("wake remove webpush");
-    eventually("the cluster has stopped encrypting", || site.run(SET_WEB_PUSH).status.success());
+    eventually("the cluster has stopped encrypting", || site.succeeds(SET_WEB_PUSH));
 }

@@ -5,42 +5,17 @@ mod outbound;
 
 use std::fs;
 
-use harness::eventually;
+use harness::{eventually, site::Site};
 use wake_mocks::{Device, Kind, Mock, NETWORK};
 
-use crate::backup::site::Site;
+use crate::backup::operator::new_site;
 
 const SET_WEB_PUSH: &str = "wake set webpush --subject mailto:ops@example.com";
 
 fn start(control: u64, edges: u64) -> Site {
-    let site = Site::start(control, edges);
-    eventually("the cluster has its level", || {
-        site.run("cluster settings --reset push.retention").status.success()
-    });
+    let site = new_site(control, edges);
+    site.wait_for_level();
     site
-}
-
-#[track_caller]
-fn assert_refused(site: &Site, line: &str, cause: &str) {
-    let output = site.run(line);
-    assert!(
-        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause),
-        "{line}: {output:?}"
-    );
-}
-
-fn leader(site: &Site) -> Option<u64> {
-    site.json("cluster status")["leader"].as_u64()
-}
-
-fn restart(site: &mut Site, id: u64) {
-    site.kill(&[id]);
-    site.launch(id);
-    site.wait_ready(id);
-}
-
-fn page(site: &Site, id: u64) -> String {
-    site.runtime.block_on(site.cluster.nodes[id as usize - 1].page("/metrics")).unwrap()
 }
 
 fn allow(site: &Site, mock: &Mock) {
@@ -65,26 +40,26 @@ fn the_api_and_the_health_checks_follow_a_change_without_a_restart() {
     let push = "push --to all --topic news --payload x --ttl 3d";
     site.ok(push);
     site.ok("cluster settings --ttl-max 2d");
-    assert_refused(&site, push, "push.ttl_max");
+    site.refuses(push, "push.ttl_max");
     site.ok("cluster settings --reset push.ttl_max");
     site.ok(push);
 
-    assert!(!site.doctor().contains("backup-age"));
+    assert!(!site.stdout("doctor").contains("backup-age"));
     site.ok("cluster settings --health-backup-age-max 1s");
-    eventually("the missing backup is reported", || site.doctor().contains("backup-age"));
+    eventually("the missing backup is reported", || site.stdout("doctor").contains("backup-age"));
 }
 
 #[test]
 fn a_control_node_without_an_edge_reports_its_settings_after_each_edit() {
     let mut site = start(3, 0);
-    let follower = leader(&site).unwrap() % 3 + 1;
+    let follower = site.leader() % 3 + 1;
     let path = site.cluster.node(follower).dir().join("carillon.toml");
     let before = fs::read_to_string(&path).unwrap();
     let without_edge = before.replace(r#"["control", "edge"]"#, r#"["control"]"#);
     assert_ne!(before, without_edge);
     for retention in ["90d", "60d"] {
         fs::write(&path, format!("{without_edge}\n[push]\nretention = {retention:?}\n")).unwrap();
-        restart(&mut site, follower);
+        site.restart(follower);
         eventually("the value is adopted", || {
             site.ok("audit").contains(&format!("push.retention={retention}"))
         });
@@ -92,7 +67,7 @@ fn a_control_node_without_an_edge_reports_its_settings_after_each_edit() {
 
     let fingerprint = |site: &Site, id| {
         let series = "carillon_setting_fingerprint{key=\"push.retention\"}";
-        page(site, id).lines().find_map(|line| line.strip_prefix(series)).unwrap().to_owned()
+        site.page(id, "/metrics").lines().find_map(|line| line.strip_prefix(series)).unwrap().to_owned()
     };
     let other = follower % 3 + 1;
     eventually("all nodes use it", || fingerprint(&site, follower) == fingerprint(&site, other));
@@ -105,20 +80,20 @@ fn an_expired_token_that_an_edge_refuses_is_a_problem_and_is_listed_until_it_is_
     let mut site = start(1, 1);
     let token = site.ok("token shop --scope send --ttl 1s");
     let push = format!("push --to all --topic news --payload x --token {}", token.trim());
-    site.called = Some(2);
+    site.call(2);
     eventually("the token is reported", || {
-        !site.run(&push).status.success() && site.doctor().contains("PROBLEM token-expired")
+        !site.succeeds(&push) && site.stdout("doctor").contains("PROBLEM token-expired")
     });
-    assert_refused(&site, &push, "TOKEN_EXPIRED");
+    site.refuses(&push, "TOKEN_EXPIRED");
     let listed = site.json("token list");
     assert_eq!(listed["expired"][0]["name"], "shop");
     assert!(listed["tokens"].as_array().unwrap().iter().all(|token| token["name"] != "shop"));
     assert!(site.ok("token list").contains("expired, but presented"));
     let is_alerted = |line: &str| line.contains("code=\"token-expired\"") && line.ends_with(" 2");
-    eventually("the metric shows the problem", || page(&site, 2).lines().any(is_alerted));
+    eventually("the metric shows the problem", || site.page(2, "/metrics").lines().any(is_alerted));
 
     site.ok("token revoke shop");
     eventually("the finding ends", || {
-        !site.run(&push).status.success() && !site.doctor().contains("token-expired")
+        !site.succeeds(&push) && !site.stdout("doctor").contains("token-expired")
     });
 }

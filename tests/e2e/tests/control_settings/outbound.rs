@@ -3,7 +3,7 @@
 use harness::eventually;
 use wake_mocks::Mock;
 
-use super::{SET_WEB_PUSH, allow, assert_refused, phone, start};
+use super::{SET_WEB_PUSH, allow, phone, start};
 use crate::receiver::Receiver;
 
 #[test]
@@ -16,7 +16,7 @@ fn a_change_of_the_allowed_hosts_stops_and_resumes_an_existing_webhook() {
     site.ok(
         "cluster settings --webhook-allow-hosts hooks.example --webhook-retry-min 1h --webhook-retry-max 1h",
     );
-    assert_refused(&site, &set, "webhook.allow_hosts");
+    site.refuses(&set, "webhook.allow_hosts");
     site.ok("push --to all --title Shipped --fallback-after 1s");
     eventually("the post is refused", || site.ok("webhook show --fallback").contains("webhook.allow_hosts"));
     assert_eq!(receiver.entries("items").len(), 0);
@@ -37,15 +37,17 @@ fn forbidden_wakes_are_reported_until_their_network_is_allowed_and_again_once_it
     wake("unwakeable");
     let listed = site.ok("wake list");
     assert!(listed.contains("address-forbidden") && !listed.contains("no failures"), "{listed}");
-    assert!(site.doctor().contains("wake-forbidden"));
+    assert!(site.stdout("doctor").contains("wake-forbidden"));
 
     allow(&site, &mock);
     wake("woken");
-    assert!(site.ok("wake list").contains("no failures") && !site.doctor().contains("wake-forbidden"));
+    assert!(
+        site.ok("wake list").contains("no failures") && !site.stdout("doctor").contains("wake-forbidden")
+    );
 
     // The connection of the last wake is still open.
     site.ok("cluster settings --reset wake.allow_networks");
     wake("unwakeable");
     assert_eq!(device.attempts(), 1);
-    assert_refused(&site, "cluster settings --wake-fcm-url nowhere", "wake.fcm_url");
+    site.refuses("cluster settings --wake-fcm-url nowhere", "wake.fcm_url");
 }

@@ -5,11 +5,15 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use harness::{cluster::find_binary, eventually, released};
+use harness::{
+    cluster::find_binary,
+    eventually, released,
+    site::{Site, block_on},
+};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use serde_json::Value;
 
-use crate::diagnosis::Site;
+use super::{prepare, start};
 
 /// Each finding as `code [nodes]`.
 fn found(output: &Output) -> Vec<String> {
@@ -21,37 +25,35 @@ fn found(output: &Output) -> Vec<String> {
 
 fn finds(site: &Site, at: u64, expected: &[&str]) {
     eventually(&format!("doctor finds {expected:?}"), || {
-        let found = found(&site.run(at, "doctor --json"));
+        let found = found(&site.at(at).run("doctor --json"));
         expected.iter().all(|one| found.iter().any(|found| found == one))
     });
 }
 
 #[test]
 fn it_asks_all_nodes_through_one_and_goes_on_while_they_freeze_and_die() {
-    let mut site = Site::start(3, 1);
+    let mut site = start(3, 1);
     eventually("all four are ready, and nothing is a problem", || {
-        let answer: Value = serde_json::from_slice(&site.run(4, "doctor --json").stdout).expect("JSON");
+        let answer: Value = serde_json::from_slice(&site.at(4).run("doctor --json").stdout).expect("JSON");
         let ready = answer["nodes"].as_array().expect("nodes").iter().filter(|node| node["state"] == "ready");
         answer["problems"] == 0 && ready.count() == 4
     });
-    let of_app = site.token("token shop --scope admin");
-    assert!(site.refused(1, &format!("doctor --token {of_app}")).contains("APP_NOT_ALLOWED"));
+    let of_app = site.issue("token shop --scope admin");
+    assert!(site.exits(1, &format!("doctor --token {of_app}")).1.contains("APP_NOT_ALLOWED"));
 
     for _ in 0..6 {
-        let to = site.leader(1) % 3 + 1;
-        eventually("another leads", || {
-            site.run(to, &format!("cluster transfer-leader {to}")).status.success() && site.leader(to) == to
-        });
+        let to = site.leader() % 3 + 1;
+        site.at(to).make_leader(to);
     }
     finds(&site, 4, &["elections []"]);
 
-    let leader = site.leader(1);
+    let leader = site.leader();
     let (frozen, left) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    site.cluster.node(frozen).pause().expect("pause");
+    site.pause(frozen);
     finds(&site, left, &[&format!("unreachable [{frozen}]")]);
     site.kill(leader);
     finds(&site, left, &["no-majority []", &format!("unreachable [{leader}]")]);
-    let for_people = site.run(4, "doctor");
+    let for_people = site.at(4).run("doctor");
     let text = String::from_utf8_lossy(&for_people.stdout);
     assert!(
         text.contains("PROBLEM no-majority: only 1 of 3 voters respond") && text.contains("to do: start"),
@@ -59,7 +61,7 @@ fn it_asks_all_nodes_through_one_and_goes_on_while_they_freeze_and_die() {
     );
 
     site.kill(left);
-    let alone = found(&site.run(4, "doctor --json --timeout 1s"));
+    let alone = found(&site.at(4).run("doctor --json --timeout 1s"));
     assert!(
         alone.contains(&"no-control-node []".to_owned()) && alone.contains(&"link [4]".to_owned()),
         "{alone:?}"
@@ -68,24 +70,19 @@ fn it_asks_all_nodes_through_one_and_goes_on_while_they_freeze_and_die() {
 
 #[test]
 fn it_finds_what_is_wrong_with_machines_and_configs() {
-    let mut site = Site::prepare(2, 1);
+    let mut site = prepare(2, 1);
     let config = "[push]\nttl_max = \"20d\"\n";
     site.node(1).add_config(&config.replace("20d", "10d")).expect("config");
     site.node(2).add_config(config).expect("config");
-    let path = site.node(3).log_path().with_file_name("carillon.toml");
-    let more_than_files = "[mqtt]\nconnections_max = 4000000000";
-    let config = std::fs::read_to_string(&path).expect("config").replace("[mqtt]", more_than_files);
-    std::fs::write(path, config).expect("config");
-    site.cluster.node(3).shift_clock(90).expect("a clock");
+    site.configure(3, "mqtt", "connections_max = 4000000000");
+    site.shift_clock(3, 90);
     add_authority_that_ends_tomorrow(&site);
     site.begin();
-    site.json(1, "cluster settings --ttl-default 1h");
+    site.json("cluster settings --ttl-default 1h");
     site.kill(2);
-    let path = site.node(2).log_path().with_file_name("carillon.toml");
-    let config = std::fs::read_to_string(&path).expect("config") + "ttl_default = \"2h\"\n";
-    let config = config + "[storage]\ndisk_reserve = \"1000000GB\"\n";
-    std::fs::write(path, config).expect("config");
-    site.runtime.block_on(async { site.cluster.heal() }).expect("start");
+    site.configure(2, "push", "ttl_default = \"2h\"");
+    site.configure(2, "storage", "disk_reserve = \"1000000GB\"");
+    site.launch(2);
     let expected = [
         "clock [3]",
         "disk [2]",
@@ -100,9 +97,9 @@ fn it_finds_what_is_wrong_with_machines_and_configs() {
 
 #[test]
 fn a_failed_reload_is_a_finding_and_a_metric_until_it_is_repaired() {
-    let site = Site::start(1, 1);
+    let site = start(1, 1);
     let series = r#"carillon_health{code="certificate-reload",app="",name="link"}"#;
-    let level = || site.runtime.block_on(site.node(2).metric(series)).ok();
+    let level = || block_on(site.node(2).metric(series)).ok();
     let path = site.node(2).log_path().with_file_name("certs/node.key");
     let key = std::fs::read(&path).expect("the key");
     std::fs::write(&path, "damaged").expect("write");
@@ -114,7 +111,7 @@ fn a_failed_reload_is_a_finding_and_a_metric_until_it_is_repaired() {
     site.node(2).hang_up().expect("SIGHUP");
     eventually("the finding is gone, and no task has ended", || {
         let is_bad = |one: &String| one.starts_with("certificate-reload") || one.starts_with("task");
-        level() == Some(0.0) && !found(&site.run(1, "doctor --json")).iter().any(is_bad)
+        level() == Some(0.0) && !found(&site.run("doctor --json")).iter().any(is_bad)
     });
 }
 
@@ -132,36 +129,29 @@ fn add_authority_that_ends_tomorrow(site: &Site) {
 #[test]
 fn it_finds_tables_that_differ() {
     let Some(first) = released::first().expect("released programs") else { return };
-    let mut site = Site::prepare(2, 0);
+    let mut site = prepare(2, 0);
     site.node(2).add_config("[push]\nowed_per_terminal_max = 1").expect("config");
     site.cluster.nodes.iter_mut().for_each(|node| node.set_binary(&first));
     site.begin();
-    site.json(1, "terminal register tv");
+    site.json("terminal register tv");
     for _ in 0..2 {
-        site.json(1, "push --to all --topic news --payload hello");
+        site.json("push --to all --topic news --payload hello");
     }
     for id in [1, 2] {
         site.kill(id);
         site.cluster.node(id).set_binary(&find_binary().expect("the product"));
     }
-    site.runtime.block_on(async { site.cluster.heal() }).expect("start");
-    eventually("doctor finds them", || {
-        String::from_utf8_lossy(&site.run(1, "doctor").stdout).contains("PROBLEM digests")
-    });
+    [1, 2].into_iter().for_each(|id| site.launch(id));
+    eventually("doctor finds them", || site.stdout("doctor").contains("PROBLEM digests"));
 }
 
 #[test]
 fn an_operator_is_told_that_the_cluster_is_not_founded() {
-    let mut site = Site::prepare(2, 0);
-    site.runtime.block_on(async { site.cluster.heal() }).expect("start");
-    let certs = site.dir.join("certs").display().to_string();
-    let line = format!(
-        "doctor --json --api {},{} --cert {certs}/operator.pem --key {certs}/operator.key",
-        site.api(1),
-        site.api(2)
-    );
+    let mut site = prepare(2, 0);
+    [1, 2].into_iter().for_each(|id| site.launch(id));
+    let line = format!("doctor --json --api {},{}", site.api(1), site.api(2));
     eventually("both nodes answer", || {
-        let output = site.run(1, &line);
+        let output = site.as_operator().run(&line);
         String::from_utf8_lossy(&output.stdout).matches("not-ready").count() == 2
             && found(&output)[0] == "not-founded []"
     });
@@ -170,11 +160,11 @@ fn an_operator_is_told_that_the_cluster_is_not_founded() {
 #[test]
 fn a_node_of_the_first_release_is_named_and_holds_up_nothing() {
     let Some(first) = released::first().expect("released programs") else { return };
-    let mut site = Site::prepare(1, 1);
+    let mut site = prepare(1, 1);
     site.cluster.node(2).set_binary(&first);
     site.begin();
     finds(&site, 1, &["release [2]"]);
-    let changed = site.run(1, "log-level debug");
+    let changed = site.run("log-level debug");
     assert_eq!(changed.status.code(), Some(3), "{changed:?}");
     assert!(
         String::from_utf8_lossy(&changed.stderr)

@@ -5,11 +5,11 @@ use std::fs;
 use harness::{cluster::Node, eventually};
 use serde_json::Value;
 
-use crate::diagnosis::Site;
+use super::{prepare, start};
 
 #[test]
 fn a_cluster_with_another_ca_or_other_tokens_is_named() {
-    let (ours, theirs) = (Site::start(1, 0), Site::start(1, 0));
+    let (ours, theirs) = (start(1, 0), start(1, 0));
     let authorities = [&ours, &theirs].map(|site| fs::read(site.dir.join("certs/ca.pem")).unwrap());
     fs::write(ours.dir.join("both.pem"), authorities.concat()).unwrap();
     for (ca, how) in
@@ -17,7 +17,7 @@ fn a_cluster_with_another_ca_or_other_tokens_is_named() {
     {
         let line =
             format!("doctor --api {},{} --ca {}", theirs.api(1), ours.api(1), ours.dir.join(ca).display());
-        let output = ours.run(1, &format!("{line} --json"));
+        let output = ours.run(&format!("{line} --json"));
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         let finding = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["findings"][0];
         assert_eq!(finding["code"], "two-clusters");
@@ -25,28 +25,26 @@ fn a_cluster_with_another_ca_or_other_tokens_is_named() {
             finding["what"].as_str().unwrap().ends_with(&format!("{} {how}", theirs.api(1))),
             "{finding}"
         );
-        assert_eq!(ours.json(1, &format!("{line} --ignore two-clusters"))["problems"], 0);
+        assert_eq!(ours.json(&format!("{line} --ignore two-clusters"))["problems"], 0);
     }
 }
 
 #[test]
 fn a_seed_of_another_cluster_is_named_whether_or_not_its_ca_is_trusted() {
     for (is_trusted, how) in [(true, "is in cluster"), (false, "may be in another cluster")] {
-        let (mut ours, mut theirs) = (Site::prepare(1, 0), Site::prepare(1, 0));
+        let (mut ours, mut theirs) = (prepare(1, 0), prepare(1, 0));
         if is_trusted {
             let files = [&ours, &theirs].map(|site| site.dir.join("certs/ca.pem"));
             let both = files.each_ref().map(|file| fs::read(file).unwrap()).concat();
             files.iter().for_each(|file| fs::write(file, &both).unwrap());
         }
         let seed = Node::address(theirs.node(1).ports.link);
-        let config = ours.node(1).dir().join("carillon.toml");
-        let text = fs::read_to_string(&config).unwrap().replace("seeds = [", &format!("seeds = [{seed:?}, "));
-        fs::write(config, text).unwrap();
+        ours.edit_config(1, "seeds = [", &format!("seeds = [{seed:?}, "));
         // In this order, so that the edge links to its own leader.
         ours.begin();
         theirs.begin();
         eventually("doctor names the seed", || {
-            String::from_utf8_lossy(&ours.run(1, "doctor --json").stdout).contains(&format!("{seed} {how}"))
+            ours.stdout("doctor --json").contains(&format!("{seed} {how}"))
         });
     }
 }

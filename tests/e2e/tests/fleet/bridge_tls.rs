@@ -10,7 +10,7 @@ fn openssl(site: &Site, line: &str) {
 /// Why the bridge is not connected; empty once it is.
 fn trouble(site: &Site, old: &Mosquitto, trust: &str) -> String {
     let (password, trust) = (site.file("password", "pw"), old.file(trust));
-    site.text(&format!(
+    site.ok(&format!(
         "bridge add old mqtts://{} --user office --password-file {password} --trust {trust} --both #",
         old.address
     ));
@@ -20,13 +20,13 @@ fn trouble(site: &Site, old: &Mosquitto, trust: &str) -> String {
         state["connected"] == true
             || state["trouble"].as_str().is_some_and(|why| why.contains("other broker"))
     });
-    site.text("bridge remove old");
+    site.ok("bridge remove old");
     state["trouble"].as_str().unwrap_or_default().to_owned()
 }
 
 #[test]
 fn a_certificate_without_names_is_accepted_only_if_it_is_itself_trusted() {
-    let site = Site::new();
+    let site = fleet();
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
     openssl(&site, &format!("req -x509 {key} -keyout own-ca.key -out own-ca.pem -subj /CN=authority"));
     openssl(&site, &format!("req {key} -keyout server.key -out server.csr -subj /CN=127.0.0.1"));

@@ -23,18 +23,18 @@ fn office(id: &str) -> Connect {
 
 #[test]
 fn each_message_crosses_once_and_only_where_it_is_to() {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::start(&site);
     old.bridge(&site, "--both chat/# --in up/# --out down/#");
     // The same broker by another name, which would close a circle.
     let (password, port) = (site.file("password", "pw"), old.address.port());
-    site.text(&format!(
+    site.ok(&format!(
         "bridge add twin mqtt://localhost:{port} --user office --password-file {password} --in down/#"
     ));
     eventually("both are connected", || site.json("bridge list")["bridges"][1]["connected"] == true);
     let (mut here, mut there) =
-        (subscriber(site.open(EDGE, &site.terminal("a"))), subscriber(old.open(&office("a"))));
-    let mut sender = site.open(EDGE, &site.terminal("b"));
+        (subscriber(site.open(EDGE, &site.login("a"))), subscriber(old.open(&office("a"))));
+    let mut sender = site.open(EDGE, &site.login("b"));
     ["up/a", "down/a", "other"].iter().for_each(|topic| assert_eq!(sender.publish(topic, topic, 1), 0));
     sender.retain("chat/a", "end", 1);
     assert_eq!(here.texts_until("end"), ["up/a", "down/a", "other"]);
@@ -55,12 +55,10 @@ fn each_message_crosses_once_and_only_where_it_is_to() {
         })
     };
     eventually("what came back is not passed again", || counts() == [[2, 3], [1, 0]]);
-    assert!(
-        site.refused(&format!("bridge add more mqtt://{} --out up/a", old.address)).contains("BRIDGE_EXISTS")
-    );
-    assert!(site.refused("bridge add far mqtt://old.example --in a").contains("--allow-clear"));
+    site.refuses(&format!("bridge add more mqtt://{} --out up/a", old.address), "BRIDGE_EXISTS");
+    site.refuses("bridge add far mqtt://old.example --in a", "--allow-clear");
     let client_id = site.json("bridge list")["bridges"][0]["client_id"].as_str().unwrap().to_owned();
-    site.text("bridge remove old");
+    site.ok("bridge remove old");
     eventually("its session there has ended", || {
         !String::from_utf8_lossy(&fs::read(old.save()).unwrap()).contains(&format!("{client_id}chat/#"))
     });
@@ -68,48 +66,49 @@ fn each_message_crosses_once_and_only_where_it_is_to() {
 
 #[test]
 fn a_bridge_loses_nothing_when_its_edge_dies_or_the_other_broker_is_away() {
-    let site = Site::with_edges(2);
+    let mut site = with_edges(2);
     let mut old = Mosquitto::start(&site);
     // The first edge is the control node's, and gets this one.
-    site.text(&format!("bridge add spare mqtt://localhost:{} --in spare", old.address.port()));
+    site.ok(&format!("bridge add spare mqtt://localhost:{} --in spare", old.address.port()));
     eventually("it is refused there", || {
         site.json("bridge list")["bridges"][0]["trouble"].as_str().unwrap().ends_with("NotAuthorized")
     });
     old.bridge(&site, "--both #");
-    let edge = || site.json("bridge list")["bridges"][0]["edge"].as_u64();
-    let runs_it = edge().unwrap();
+    let edge = |site: &Site| site.json("bridge list")["bridges"][0]["edge"].as_u64();
+    let runs_it = edge(&site).unwrap();
     let other = if runs_it == EDGE { EDGE + 1 } else { EDGE };
-    let mut here = subscriber(site.open(other, &site.terminal("a")));
+    let mut here = subscriber(site.open(other, &site.login("a")));
     subscriber(old.open(&office("a").resume())).bye();
-    let (mut sender, mut nodes) = (old.open(&office("b")), site.nodes.alone());
+    let mut sender = old.open(&office("b"));
     let mut missing: BTreeSet<_> = (0..600).map(|n| n.to_string()).collect();
     for n in 0..600 {
         assert_eq!(sender.publish("a", &n.to_string(), 1), 0);
         if n == 300 {
-            nodes.kill(runs_it);
+            site.kill(runs_it);
         }
     }
-    eventually("another edge runs it", || edge().is_some_and(|edge| edge != runs_it));
+    eventually("another edge runs it", || edge(&site).is_some_and(|edge| edge != runs_it));
     while !missing.is_empty() {
         missing.remove(&here.take().text());
     }
     old.stop();
-    site.push("topic", "meanwhile", &[]);
+    site.push_news("topic", "meanwhile");
     eventually("it says what is wrong, and what waits", || {
         let bridge = &site.json("bridge list")["bridges"][0];
         bridge["waiting"] == 1 && bridge["trouble"].as_str().unwrap().starts_with("the other broker: ")
     });
     old.start_again();
     assert_eq!(old.open(&office("a").resume()).until("meanwhile").len(), 600);
+    site.heal();
 }
 
 #[test]
 fn a_message_that_one_side_will_never_take_is_dropped_and_holds_up_no_other() {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::start(&site);
     old.bridge(&site, "--both #");
     let mut there = subscriber(old.open(&office("a")));
-    let mut here = site.open(EDGE, &site.terminal("a"));
+    let mut here = site.open(EDGE, &site.login("a"));
     assert_eq!(here.subscribe("in", 1), 1);
     let answered = property::text(id::RESPONSE_TOPIC, &"r".repeat(2_000));
     old.open(&office("b")).publish_this(&build::Publish::new("in", "odd").qos(1, 1).with(answered));
@@ -119,10 +118,10 @@ fn a_message_that_one_side_will_never_take_is_dropped_and_holds_up_no_other() {
         assert_eq!(here.publish(topic, payload, 1), 0);
     }
     assert_eq!(there.texts_until("last"), ["odd", "end"]);
-    let (large, small) = (site.push("topic", &"x".repeat(2_000), &[]), site.push("topic", "small", &[]));
-    eventually("the large push is dropped", || site.nodes.count(large, "dropped") == 1);
-    eventually("the small push is delivered", || site.nodes.count(small, "delivered") == 1);
-    let targets = site.text(&format!("status {large} --terminals dropped"));
+    let (large, small) = (site.push_news("topic", &"x".repeat(2_000)), site.push_news("topic", "small"));
+    eventually("the large push is dropped", || site.count(large, "dropped") == 1);
+    eventually("the small push is delivered", || site.count(small, "delivered") == 1);
+    let targets = site.ok(&format!("status {large} --terminals dropped"));
     let id = targets.split_whitespace().find(|word| word.starts_with("bridge-old-")).expect(&targets);
     assert_eq!(site.json(&format!("explain {large} {id}"))["explanation"], "refused-by-terminal");
     // One incoming and three outgoing messages, each counted once.
@@ -131,22 +130,22 @@ fn a_message_that_one_side_will_never_take_is_dropped_and_holds_up_no_other() {
 
 #[test]
 fn nobody_else_can_use_or_change_the_terminal_of_a_bridge() {
-    let site = Site::start(1, Listeners { anonymous: true, ..Listeners::default() }, "");
+    let site = start(Site::with(1, 1).anonymous(), "");
     let mut old = Mosquitto::start(&site);
     old.bridge(&site, "--out #");
     old.stop();
-    let targets = site.text(&format!("status {} --terminals pending", site.push("topic", "waits", &[])));
+    let targets = site.ok(&format!("status {} --terminals pending", site.push_news("topic", "waits")));
     let id = targets.split_whitespace().find(|word| word.starts_with("bridge-old-")).expect(&targets);
     for command in ["terminal register", "terminal credential", "terminal revoke", "terminal kick"] {
-        assert!(site.refused(&format!("{command} {id}")).contains("reserved"), "{command}");
+        site.refuses(&format!("{command} {id}"), "reserved");
     }
     let file = site.file("terminals.csv", &format!("id\n{id}\n"));
-    assert!(site.refused(&format!("terminal register --from-file {file}")).contains("reserved"));
-    site.set_user("eve", "pw", &[]);
-    site.text("login add passwd --register");
+    site.refuses(&format!("terminal register --from-file {file}"), "reserved");
+    set_user(&site, "eve", "pw", &[]);
+    site.ok("login add passwd --register");
     site.open(EDGE, &device("tv-1", "eve", "pw"));
     assert_eq!(
-        [device(id, "eve", "pw"), Connect::new(V5, id)].map(|it| site.answer(&it)),
+        [device(id, "eve", "pw"), Connect::new(V5, id)].map(|it| site.connack(EDGE, &it)),
         [NOT_AUTHORIZED; 2]
     );
     assert_eq!(site.json("bridge list")["bridges"][0]["waiting"], 1);

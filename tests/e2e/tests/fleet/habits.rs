@@ -8,10 +8,8 @@ use super::{mosquitto::Mosquitto, *};
 
 /// With an edge after the control nodes.
 fn site(control: u64) -> Site {
-    let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("habits")));
-    let cluster = runtime.block_on(Cluster::start_with(&dir, control, 1, Listeners::default())).unwrap();
-    let site = Site { nodes: Nodes::of(runtime, cluster, dir.clone()), dir, tls_port: 0 };
-    eventually("the cluster has its level", || site.nodes.run(&["login", "list"]).status.success());
+    let site = Site::start(control, 1);
+    site.wait_for_level();
     site
 }
 

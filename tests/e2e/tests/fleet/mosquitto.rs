@@ -1,9 +1,11 @@
 //! Runs a real mosquitto as the broker that a fleet migrates from.
 
 use std::{
-    net::{SocketAddr, TcpListener, TcpStream},
-    process::{Child, Stdio},
+    net::{SocketAddr, TcpListener},
+    process::Stdio,
 };
+
+use harness::process::Process;
 
 use super::*;
 
@@ -12,7 +14,7 @@ const ACL: &str = "pattern readwrite devices/%c/#\npattern read news\n\nuser off
 pub(crate) struct Mosquitto {
     pub(crate) address: SocketAddr,
     dir: PathBuf,
-    process: Child,
+    process: Process,
 }
 
 impl Mosquitto {
@@ -56,13 +58,13 @@ impl Mosquitto {
 
     pub(crate) fn stop(&mut self) {
         self.signal("-TERM");
-        self.process.wait().unwrap();
+        self.process.0.wait().unwrap();
     }
 
     /// It loses what it has not saved.
     pub(crate) fn kill(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        self.process.0.kill().unwrap();
+        self.process.0.wait().unwrap();
     }
 
     pub(crate) fn start_again(&mut self) {
@@ -72,7 +74,7 @@ impl Mosquitto {
     /// As `office`, and once it is connected.
     pub(crate) fn bridge(&self, site: &Site, topics: &str) {
         let password = site.file("password", "pw");
-        site.text(&format!(
+        site.ok(&format!(
             "bridge add old mqtt://{} --user office --password-file {password} {topics}",
             self.address
         ));
@@ -80,23 +82,14 @@ impl Mosquitto {
     }
 
     fn signal(&self, signal: &str) {
-        let line = format!("kill {signal} {}", self.process.id());
+        let line = format!("kill {signal} {}", self.process.0.id());
         assert!(Command::new("sh").args(["-c", &line]).status().unwrap().success());
     }
 }
 
-fn run(dir: &std::path::Path, address: SocketAddr) -> Child {
-    let mut command = Command::new("mosquitto");
-    command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap())).stderr(Stdio::null());
-    let process =
-        command.arg("-c").arg(dir.join("mosquitto.conf")).spawn().expect("mosquitto: run scripts/setup.sh");
-    eventually("mosquitto listens", || TcpStream::connect(address).is_ok());
-    process
-}
-
-impl Drop for Mosquitto {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+fn run(dir: &std::path::Path, address: SocketAddr) -> Process {
+    Process::serve(
+        Command::new("mosquitto").arg("-c").arg(dir.join("mosquitto.conf")).stderr(Stdio::null()),
+        address,
+    )
 }

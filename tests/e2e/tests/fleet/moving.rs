@@ -92,18 +92,18 @@ fn take_over(site: &Site, old: &Mosquitto) {
     let files = format!("{} {} {}", old.file("passwd"), old.file("acl"), old.save());
     let import = format!("import {files} --only users,rules,retained,terminals");
     let tried = site.json(&format!("{import} --dry-run"));
-    assert_eq!((&tried["terminals"]["taken"], site.meant("all")), (&json!(DEVICES), String::new()));
+    assert_eq!((&tried["terminals"]["taken"], terminals_in(site, "all")), (&json!(DEVICES), String::new()));
     let done = site.json(&import);
     assert_eq!(
         ["users", "retained", "sessions"].map(|part| done[part]["taken"].as_u64().unwrap()),
         [2, 1, 0]
     );
-    site.text("login add passwd");
+    site.ok("login add passwd");
 }
 
 #[test]
 fn five_hundred_terminals_move_in_three_slices_and_one_goes_back_and_nothing_acknowledged_is_lost() {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::start(&site);
     let mut devices: Vec<_> = (0..DEVICES).map(|n| Device::new(n, &old)).collect();
     let office = |id| device(id, "office", "pw");
@@ -121,12 +121,12 @@ fn five_hundred_terminals_move_in_three_slices_and_one_goes_back_and_nothing_ack
         let flowing = scope.spawn(|| flow(sender, "old", &stops));
         let mut move_slice = |slice: &str, is_back: bool| {
             for _ in (0..2).filter(|_| !is_back) {
-                site.text(&format!("import {} --only sessions --where {slice}", old.save()));
+                site.ok(&format!("import {} --only sessions --where {slice}", old.save()));
             }
-            let meant = site.meant(slice);
+            let meant = terminals_in(&site, slice);
             for device in &mut devices {
                 match meant.split(' ').any(|id| id == device.id) {
-                    true => device.move_to(if is_back { old.address } else { site.nodes.mqtt(EDGE) }),
+                    true => device.move_to(if is_back { old.address } else { site.mqtt(EDGE) }),
                     false => device.report(),
                 }
             }
@@ -160,7 +160,7 @@ fn five_hundred_terminals_move_in_three_slices_and_one_goes_back_and_nothing_ack
 
 #[test]
 fn a_later_import_adds_subscriptions_and_leaves_alone_who_has_moved() {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::start(&site);
     let import = |more: &str| site.json(&format!("import {} {more}", old.save()));
     let subscribe = |id: &str, filter| {
@@ -174,27 +174,27 @@ fn a_later_import_adds_subscriptions_and_leaves_alone_who_has_moved() {
     subscribe("tv-2", "news");
     assert!(import("--where all")["left_out"].to_string().contains("in no slice: 1"));
     assert_eq!(site.json("terminal subscriptions tv-1")["subscriptions"].as_array().unwrap().len(), 2);
-    site.open(EDGE, &site.terminal("tv-1").resume()).bye();
+    site.open(EDGE, &site.login("tv-1").resume()).bye();
     old.open(&device("editor", "office", "pw")).publish("news", "queued", 1);
     assert_eq!(import("--only sessions")["queued"]["taken"], 1, "that of tv-2");
     old.open(&device("editor", "office", "pw")).publish("news", "queued", 1);
-    site.text("cluster settings --owed-per-terminal-max 1");
-    assert!(site.refused(&format!("import {}", old.save())).contains("--owed-per-terminal-max"));
+    site.ok("cluster settings --owed-per-terminal-max 1");
+    site.refuses(&format!("import {}", old.save()), "--owed-per-terminal-max");
 }
 
 #[test]
 fn an_import_recommends_a_copy_per_subscription() {
-    let site = Site::new();
-    let told = site.text(&format!("import {} --dry-run", site.file("acl", "pattern readwrite #\n")));
+    let site = fleet();
+    let told = site.ok(&format!("import {} --dry-run", site.file("acl", "pattern readwrite #\n")));
     assert!(told.contains("mqtt.copy_per_subscription = true"), "{told}");
 }
 
 #[test]
 fn the_session_of_the_bridge_is_not_imported() {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::start(&site);
     old.bridge(&site, "--both #");
     let told = site.json(&format!("import {}", old.save()));
-    assert_eq!(site.meant("all"), "");
+    assert_eq!(terminals_in(&site, "all"), "");
     assert!(told["left_out"].to_string().contains("bridges are left out: 1"), "{told}");
 }

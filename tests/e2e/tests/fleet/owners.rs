@@ -10,7 +10,7 @@ use super::{mosquitto::Mosquitto, *};
 /// Adds a step for tokens; returns what signs them.
 pub(crate) fn issuer(site: &Site, options: &str) -> impl Fn(Value) -> String + use<> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
-    site.text(&format!("login add jwt --public-key {} {options}", site.file("key", &key.public_key_pem())));
+    site.ok(&format!("login add jwt --public-key {} {options}", site.file("key", &key.public_key_pem())));
     move |claims| token("EdDSA", claims, |message| key.sign(message).unwrap())
 }
 
@@ -21,10 +21,10 @@ fn token(algorithm: &str, claims: Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> Str
 }
 
 fn with_ann_and_eve(options: &str) -> Site {
-    let site = Site::new();
-    site.set_user("ann", "pw", &[]);
-    site.set_user("eve", "pw", &[]);
-    site.text(format!("login add passwd {options}").trim_end());
+    let site = fleet();
+    set_user(&site, "ann", "pw", &[]);
+    set_user(&site, "eve", "pw", &[]);
+    site.ok(&format!("login add passwd {options}"));
     site.open(EDGE, &device("probe", "eve", "pw")).bye();
     site
 }
@@ -32,31 +32,29 @@ fn with_ann_and_eve(options: &str) -> Site {
 #[test]
 fn a_terminal_belongs_to_its_first_user_until_the_operator_says_otherwise() {
     let site = with_ann_and_eve("--register");
-    let codes = || ["ann", "eve"].map(|user| site.answer(&device("phone", user, "pw")));
+    let codes = || ["ann", "eve"].map(|user| site.connack(EDGE, &device("phone", user, "pw")));
     assert_eq!(codes(), [0, NOT_AUTHORIZED]);
     assert_eq!(site.json("terminal get phone")["owner"], "user \"ann\" of passwd");
-    let tried =
-        site.nodes.run(&["login", "test", "--client-id", "phone", "--user", "eve", "--password", "pw"]);
-    assert!(String::from_utf8_lossy(&[tried.stdout, tried.stderr].concat()).contains("belongs to user"));
-    site.text("terminal owner phone --user eve");
+    assert!(site.output("login test --client-id phone --user eve --password pw").contains("belongs to user"));
+    site.ok("terminal owner phone --user eve");
     assert_eq!(codes(), [NOT_AUTHORIZED, 0]);
-    site.text("terminal owner phone --shared");
+    site.ok("terminal owner phone --shared");
     assert_eq!(codes(), [0, 0]);
-    site.text("terminal owner phone --release");
+    site.ok("terminal owner phone --release");
     assert_eq!(codes(), [0, NOT_AUTHORIZED]);
-    site.text("terminal delete phone");
-    site.text("terminal readmit phone");
-    assert_eq!(site.answer(&device("phone", "eve", "pw")), 0);
+    site.ok("terminal delete phone");
+    site.ok("terminal readmit phone");
+    assert_eq!(site.connack(EDGE, &device("phone", "eve", "pw")), 0);
 }
 
 #[test]
 fn the_session_of_an_unregistered_id_keeps_its_owner_when_the_step_is_added_again() {
     let site = with_ann_and_eve("");
     site.open(EDGE, &device("phone", "ann", "pw").resume()).bye();
-    site.text("login remove passwd");
-    site.text("login add passwd --name again");
+    site.ok("login remove passwd");
+    site.ok("login add passwd --name again");
     site.open(EDGE, &device("phone", "ann", "pw").resume()).bye();
-    assert_eq!(site.answer(&device("phone", "eve", "pw").resume()), NOT_AUTHORIZED);
+    assert_eq!(site.connack(EDGE, &device("phone", "eve", "pw").resume()), NOT_AUTHORIZED);
 }
 
 #[test]
@@ -64,11 +62,11 @@ fn no_user_takes_a_terminal_that_has_a_credential_or_a_token_unless_the_step_sha
     let site = with_ann_and_eve("--share-ids step");
     let sign = issuer(&site, "--register");
     site.open(EDGE, &device("any", "", &sign(json!({ "sub": "meter" })))).bye();
-    site.terminal("tv");
+    site.login("tv");
     site.open(EDGE, &device("phone", "ann", "pw")).bye();
-    let codes = || ["phone", "meter", "tv"].map(|id| site.answer(&device(id, "eve", "pw")));
+    let codes = || ["phone", "meter", "tv"].map(|id| site.connack(EDGE, &device(id, "eve", "pw")));
     assert_eq!(codes(), [0, NOT_AUTHORIZED, NOT_AUTHORIZED]);
-    site.text("login add passwd --replace --share-ids app");
+    site.ok("login add passwd --replace --share-ids app");
     eventually("the edge has the new step", || codes() == [0; 3]);
 }
 
@@ -76,16 +74,16 @@ fn no_user_takes_a_terminal_that_has_a_credential_or_a_token_unless_the_step_sha
 fn a_credential_displaces_a_user_who_took_the_id_first() {
     let site = with_ann_and_eve("--register");
     site.open(EDGE, &device("tv", "eve", "pw")).bye();
-    site.open(EDGE, &site.terminal("tv")).bye();
-    eventually("the user is refused", || site.answer(&device("tv", "eve", "pw")) == NOT_AUTHORIZED);
+    site.open(EDGE, &site.login("tv")).bye();
+    eventually("the user is refused", || site.connack(EDGE, &device("tv", "eve", "pw")) == NOT_AUTHORIZED);
 }
 
 #[test]
 fn a_user_keeps_its_terminal_when_the_secret_of_its_tokens_is_changed() {
-    let site = Site::new();
+    let site = fleet();
     for name in ["old", "new"] {
         let secret = name.repeat(11);
-        site.text(&format!(
+        site.ok(&format!(
             "login add jwt --name {name} --terminal mqtt:client-id --secret-file {}",
             site.file(name, &secret)
         ));
@@ -98,57 +96,58 @@ fn a_user_keeps_its_terminal_when_the_secret_of_its_tokens_is_changed() {
 
 #[test]
 fn tokens_without_a_subject_are_told_apart_by_their_user_name() {
-    let site = Site::new();
+    let site = fleet();
     let sign = issuer(&site, "--terminal mqtt:client-id");
     let login = |user| device("phone", "", &sign(json!({ "username": user })));
     site.open(EDGE, &login("ann")).bye();
-    assert_eq!(site.answer(&login("eve")), NOT_AUTHORIZED);
+    assert_eq!(site.connack(EDGE, &login("eve")), NOT_AUTHORIZED);
 }
 
 #[test]
 fn a_revoked_credential_does_not_displace_a_user() {
     let site = with_ann_and_eve("");
-    let revoked = site.terminal("tv");
+    let revoked = site.login("tv");
     for line in ["terminal revoke tv", "terminal readmit tv", "terminal owner tv --user ann"] {
-        site.text(line);
+        site.ok(line);
     }
     let ann = device("tv", "ann", "pw");
     site.open(EDGE, &ann).bye();
-    assert_eq!([&revoked, &ann].map(|connect| site.answer(connect)), [NOT_AUTHORIZED, 0]);
+    assert_eq!([&revoked, &ann].map(|connect| site.connack(EDGE, connect)), [NOT_AUTHORIZED, 0]);
     assert_eq!(site.json("terminal get tv")["owner"], "user \"ann\" of passwd");
 }
 
 #[test]
 fn an_anonymous_client_cannot_take_the_session_of_a_user() {
-    let site = Site::start(1, Listeners { anonymous: true, ..Listeners::default() }, "");
-    site.set_user("ann", "pw", &[]);
-    site.text("login add passwd");
+    let site = start(Site::with(1, 1).anonymous(), "");
+    set_user(&site, "ann", "pw", &[]);
+    site.ok("login add passwd");
     let mut ann = site.open(EDGE, &device("phone", "ann", "pw").resume());
-    assert_eq!(["phone", "other"].map(|id| site.answer(&Connect::new(V5, id).resume())), [NOT_AUTHORIZED, 0]);
+    assert_eq!(
+        ["phone", "other"].map(|id| site.connack(EDGE, &Connect::new(V5, id).resume())),
+        [NOT_AUTHORIZED, 0]
+    );
     ann.ping();
 }
 
 #[test]
 fn an_edge_of_the_second_release_fails_a_step_with_options_that_it_cannot_check() {
     let Some(old) = released::second().unwrap() else { return };
-    let site = with_ann_and_eve("");
-    let mut nodes = site.nodes.alone();
-    nodes.stop(EDGE);
-    nodes.node(EDGE).set_binary(&old);
-    drop(nodes);
+    let mut site = with_ann_and_eve("");
+    site.restart_with(EDGE, &old);
+    site.heal();
     let ann = device("phone", "ann", "pw");
     for option in ["--user-prefix ev", "--require mqtt:user=eve"] {
-        site.text("login add passwd --replace");
+        site.ok("login add passwd --replace");
         site.open(EDGE, &ann).bye();
-        site.text(&format!("login add passwd --replace {option}"));
-        eventually("the step fails", || site.answer(&ann) == UNAVAILABLE);
+        site.ok(&format!("login add passwd --replace {option}"));
+        eventually("the step fails", || site.connack(EDGE, &ann) == UNAVAILABLE);
     }
 }
 
 #[test]
 fn a_required_claim_binds_a_token_to_its_client_and_its_user_name() {
-    let site = Site::new();
-    assert!(site.refused("login add certificate --require cn={client}").contains("unknown placeholder"));
+    let site = fleet();
+    site.refuses("login add certificate --require cn={client}", "unknown placeholder");
     let required = "--require clientid=${clientid} --require name={mqtt:user} --require groups=tvs";
     let sign = issuer(&site, &format!("--terminal mqtt:client-id {required}"));
     let token = |group| {
@@ -160,7 +159,7 @@ fn a_required_claim_binds_a_token_to_its_client_and_its_user_name() {
     assert!(client.publish("up/ann", "on", 1) < 0x80);
     let others = [("tv-2", "ann", "tvs"), ("tv-1", "eve", "tvs"), ("tv-1", "ann", "radios")];
     assert_eq!(
-        others.map(|(id, user, group)| site.answer(&device(id, user, &token(group)))),
+        others.map(|(id, user, group)| site.connack(EDGE, &device(id, user, &token(group)))),
         [NOT_AUTHORIZED; 3]
     );
 }
@@ -168,7 +167,7 @@ fn a_required_claim_binds_a_token_to_its_client_and_its_user_name() {
 #[test]
 fn a_step_is_asked_only_about_user_names_with_its_prefix() {
     let site = with_ann_and_eve("--user-prefix ev");
-    assert_eq!(site.answer(&device("phone", "ann", "pw")), BAD_PASSWORD);
+    assert_eq!(site.connack(EDGE, &device("phone", "ann", "pw")), BAD_PASSWORD);
 }
 
 /// `phone` of the user `fleet` is offline at mosquitto, with two messages in its queue.
@@ -180,19 +179,19 @@ fn with_a_queue(site: &Site) -> Mosquitto {
     let mut office = old.open(&device("editor", "office", "pw"));
     office.publish("devices/phone/down", "private", 1);
     office.publish("news", "public", 1);
-    site.text(&format!("import {}", old.file("passwd")));
-    site.text("login add passwd");
+    site.ok(&format!("import {}", old.file("passwd")));
+    site.ok("login add passwd");
     site.open(EDGE, &device("probe", "office", "pw")).bye();
     old
 }
 
 #[test]
 fn an_imported_session_belongs_to_its_user_and_its_queue_obeys_the_rules() {
-    let site = Site::new();
+    let site = fleet();
     let old = with_a_queue(&site);
-    site.text(&format!("import {}", old.save()));
-    assert_eq!(site.answer(&device("phone", "office", "pw").resume()), NOT_AUTHORIZED);
-    site.nodes.command(&["login", "rules", "set", "allow subscribe news"]);
+    site.ok(&format!("import {}", old.save()));
+    assert_eq!(site.connack(EDGE, &device("phone", "office", "pw").resume()), NOT_AUTHORIZED);
+    site.ok(&["login", "rules", "set", "allow subscribe news"]);
     eventually("the edge has the rules", || {
         site.open(EDGE, &device("probe", "office", "pw")).subscribe("other", 0) == NOT_AUTHORIZED
     });
@@ -201,19 +200,19 @@ fn an_imported_session_belongs_to_its_user_and_its_queue_obeys_the_rules() {
 
 #[test]
 fn a_session_is_not_imported_to_a_terminal_that_another_user_owns() {
-    let site = Site::new();
+    let site = fleet();
     let old = with_a_queue(&site);
     site.open(EDGE, &device("phone", "office", "pw")).bye();
     let told = site.json(&format!("import {}", old.save()));
     assert_eq!((&told["sessions"]["taken"], &told["queued"]["taken"]), (&json!(0), &json!(0)));
     assert!(told["left_out"].to_string().contains("another user owns"), "{told}");
-    site.text("terminal owner phone --release");
+    site.ok("terminal owner phone --release");
     assert_eq!(site.json(&format!("import {}", old.save()))["queued"]["taken"], 2);
 }
 
 #[test]
 fn a_terminal_that_another_user_has_a_session_for_is_not_reported_as_moved() {
-    let site = Site::new();
+    let site = fleet();
     let old = with_a_queue(&site);
     site.open(EDGE, &device("phone", "office", "pw").resume()).bye();
     let told = site.json(&format!("import {}", old.save()))["left_out"].to_string();
@@ -222,10 +221,10 @@ fn a_terminal_that_another_user_has_a_session_for_is_not_reported_as_moved() {
 
 #[test]
 fn resubscribe_hides_the_session_from_the_first_connect_and_keeps_its_queue() {
-    let site = Site::new();
+    let site = fleet();
     let old = with_a_queue(&site);
-    site.text(&format!("import {} --resubscribe", old.save()));
-    let open = || Client::open_with(site.nodes.mqtt(EDGE), &device("phone", "fleet", "pw").resume());
+    site.ok(&format!("import {} --resubscribe", old.save()));
+    let open = || Client::open_with(site.mqtt(EDGE), &device("phone", "fleet", "pw").resume());
     let (mut phone, first) = open();
     assert_eq!([phone.take().text(), phone.take().text()], ["private", "public"]);
     phone.bye();
@@ -234,22 +233,22 @@ fn resubscribe_hides_the_session_from_the_first_connect_and_keeps_its_queue() {
 
 #[test]
 fn an_import_gives_no_owner_to_a_terminal_that_has_moved_or_when_told_not_to() {
-    let site = Site::new();
+    let site = fleet();
     let old = with_a_queue(&site);
-    site.text(&format!("import {} --no-owners", old.save()));
+    site.ok(&format!("import {} --no-owners", old.save()));
     let mut phone = site.open(EDGE, &device("phone", "office", "pw").resume());
     assert_eq!([(); 2].map(|()| phone.take().text()), ["private", "public"]);
     phone.bye();
-    site.text("terminal owner phone --release");
-    site.text(&format!("import {}", old.save()));
+    site.ok("terminal owner phone --release");
+    site.ok(&format!("import {}", old.save()));
     assert_eq!(site.json("terminal get phone")["owner"], Value::Null);
 }
 
 #[test]
 fn an_import_reports_a_terminal_that_its_credential_closes_to_the_old_user() {
-    let site = Site::new();
+    let site = fleet();
     let old = with_a_queue(&site);
-    site.terminal("phone");
+    site.login("phone");
     let told = site.json(&format!("import {}", old.save()));
     assert!(told["left_out"].to_string().contains("refuse their old user: 1"), "{told}");
 }
@@ -261,16 +260,16 @@ fn an_owner_that_is_set_by_name_is_not_shared_with_its_namesake_in_another_step(
     let by_token = |id, user| device(id, "", &sign(json!({ "sub": user })));
     site.open(EDGE, &by_token("other", "ann")).bye();
     for (id, user) in [("tv", "ann"), ("box", "anna")] {
-        site.text(&format!("terminal register {id}"));
-        site.text(&format!("terminal owner {id} --user {user}"));
+        site.ok(&format!("terminal register {id}"));
+        site.ok(&format!("terminal owner {id} --user {user}"));
     }
     assert_eq!(
-        [by_token("tv", "ann"), device("tv", "ann", "pw")].map(|it| site.answer(&it)),
+        [by_token("tv", "ann"), device("tv", "ann", "pw")].map(|it| site.connack(EDGE, &it)),
         [NOT_AUTHORIZED, 0]
     );
-    site.set_user("anna", "pw", &[]);
+    set_user(&site, "anna", "pw", &[]);
     assert_eq!(
-        [by_token("box", "anna"), device("box", "anna", "pw")].map(|it| site.answer(&it)),
+        [by_token("box", "anna"), device("box", "anna", "pw")].map(|it| site.connack(EDGE, &it)),
         [0, NOT_AUTHORIZED]
     );
 }

@@ -1,34 +1,24 @@
 //! Tests that apps on one cluster cannot read each other's data or use up each other's resources.
 
-use std::{
-    io::{BufRead as _, BufReader},
-    process::{Child, Stdio},
-    sync::mpsc::{Receiver, channel},
-    time::Duration,
-};
+use std::{sync::mpsc::Receiver, time::Duration};
 
 use cluster_grpc::admin::{self, access_client::AccessClient, apps_client::AppsClient};
+use harness::{process::Process, site::block_on, wait_for};
 use tokio::task::JoinSet;
-use tonic::{
-    Request,
-    transport::{Certificate, ClientTlsConfig, Endpoint},
+use tonic::Request;
+
+use super::{
+    others::{serve, stop_after_call},
+    owners::issuer,
+    *,
 };
 
-use super::{others::serve, owners::issuer, *};
-
 fn with_apps(apps: &[&str]) -> Site {
-    let site = Site::new();
+    let site = fleet();
     for app in apps {
-        site.text(&format!("app create {app}"));
+        site.ok(&format!("app create {app}"));
     }
     site
-}
-
-fn endpoint(site: &Site) -> Endpoint {
-    let cluster = site.nodes.steady();
-    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&cluster.ca));
-    let url = format!("https://127.0.0.1:{}", cluster.nodes[0].ports.api);
-    Endpoint::from_shared(url).unwrap().tls_config(tls).unwrap()
 }
 
 struct Token {
@@ -49,7 +39,7 @@ impl Token {
     }
 
     fn is_valid(&self, site: &Site) -> bool {
-        site.nodes.run(&["token", "list", "--token", &self.secret]).status.success()
+        site.succeeds(&["token", "list", "--token", &self.secret])
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -59,10 +49,12 @@ impl Token {
     }
 
     fn lists(&self, site: &Site, after: String, limit: u32) -> admin::ListTokensResponse {
-        let (endpoint, request) =
-            (endpoint(site), self.request(admin::ListTokensRequest { after, limit, ..Default::default() }));
+        let (endpoint, request) = (
+            site.endpoint(CONTROL),
+            self.request(admin::ListTokensRequest { after, limit, ..Default::default() }),
+        );
         let page = async { AccessClient::new(endpoint.connect_lazy()).list_tokens(request).await };
-        Runtime::new().unwrap().block_on(page).unwrap().into_inner()
+        block_on(page).unwrap().into_inner()
     }
 
     /// Issues `count` tokens for `app`, many at once.
@@ -74,8 +66,8 @@ impl Token {
             app: app.into(),
             ttl_s: 0,
         };
-        let endpoint = endpoint(site);
-        Runtime::new().unwrap().block_on(async {
+        let endpoint = site.endpoint(CONTROL);
+        block_on(async {
             let (channel, mut calls) = (endpoint.connect_lazy(), JoinSet::new());
             for _ in 0..count {
                 if calls.len() == AT_ONCE {
@@ -94,18 +86,18 @@ impl Token {
 fn an_app_that_is_created_again_does_not_show_the_audit_records_of_the_deleted_one() {
     let site = with_apps(&["shop"]);
     let old = admin_token(&site, "old-admin --app shop");
-    site.set_user("old-user", "pw", &["--app", "shop", "--token", &old.secret]);
-    site.text(&old.calls("events choose --topic old-topic --app shop"));
-    let before = site.text(&old.calls("audit --json"));
+    set_user(&site, "old-user", "pw", &["--app", "shop", "--token", &old.secret]);
+    site.ok(&old.calls("events choose --topic old-topic --app shop"));
+    let before = site.ok(&old.calls("audit --json"));
     assert!(["old-admin", "old-user", "events.choose"].iter().all(|part| before.contains(part)), "{before}");
-    site.text("app delete shop --confirm shop");
-    eventually("the name is free", || site.nodes.run(&["app", "create", "shop"]).status.success());
+    site.ok("app delete shop --confirm shop");
+    eventually("the name is free", || site.succeeds("app create shop"));
     let new = admin_token(&site, "new-admin --app shop");
-    site.set_user("new-user", "pw", &["--app", "shop", "--token", &new.secret]);
-    let after = site.text(&new.calls("audit --json"));
+    set_user(&site, "new-user", "pw", &["--app", "shop", "--token", &new.secret]);
+    let after = site.ok(&new.calls("audit --json"));
     assert!(!after.contains("old-") && !after.contains("app.delete"), "{after}");
     assert!(["app.create", "new-admin", "new-user"].iter().all(|part| after.contains(part)), "{after}");
-    let all = site.text("audit --json");
+    let all = site.ok("audit --json");
     assert!(["old-user", "events.choose", "new-user"].iter().all(|part| all.contains(part)), "{all}");
 }
 
@@ -117,10 +109,10 @@ fn an_app_that_fills_its_room_for_revocations_leaves_the_others_theirs() {
     let [of_b, leaked] = ["bob", "leaked"].map(|name| admin_token(&site, &format!("{name} --app b")));
     parent.issues(&site, "a", 4_999);
     assert_eq!(site.json(&of_a.calls("token revoke parent --with-issued"))["revoked"], 5_000);
-    let full = site.refused(&of_a.calls("token revoke spare"));
+    let full = site.fails(&of_a.calls("token revoke spare"));
     assert!(full.contains("room for 5000 revocations") && spare.is_valid(&site), "{full}");
-    site.text(&of_b.calls("token revoke leaked"));
-    site.text("token revoke spare");
+    site.ok(&of_b.calls("token revoke leaked"));
+    site.ok("token revoke spare");
     assert_eq!([&parent, &spare, &leaked].map(|token| token.is_valid(&site)), [false; 3]);
 }
 
@@ -131,14 +123,14 @@ fn tokens_are_listed_by_their_issuer_and_revoked_with_it() {
     let child = admin_token(&site, &parent.calls("child --app a --ttl 366d"));
     let grandchild = admin_token(&site, &child.calls("grandchild --app a"));
     let list = format!("token list --issued-by {} --json", parent.id);
-    let listed = site.text(&list);
+    let listed = site.ok(&list);
     assert!(listed.contains(&child.id) && !listed.contains(&grandchild.id), "{listed}");
-    assert!(site.text("audit --json").contains("outlives its issuer"));
+    assert!(site.ok("audit --json").contains("outlives its issuer"));
 
     let revoke = format!("token revoke {} --with-issued", parent.id);
-    assert!(!site.text(&other.calls(&list)).contains(&child.id));
-    assert!(site.refused(&other.calls(&revoke)).contains("TOKEN_NOT_FOUND"));
-    assert!(site.refused(&grandchild.calls(&revoke)).contains("TOKEN_IN_USE"));
+    assert!(!site.ok(&other.calls(&list)).contains(&child.id));
+    site.refuses(&other.calls(&revoke), "TOKEN_NOT_FOUND");
+    site.refuses(&grandchild.calls(&revoke), "TOKEN_IN_USE");
     let validity = || [&parent, &child, &grandchild, &other].map(|token| token.is_valid(&site));
     assert_eq!(validity(), [true; 4]);
     assert_eq!(site.json(&format!("token revoke {}", parent.id))["issued_still_valid"], 2);
@@ -175,43 +167,39 @@ fn apps_that_use_up_the_shared_bytes_of_event_filters_leave_another_its_own() {
     };
     // With 8 bytes for the app and 2 for each filter, each takes 64 KiB less 56 bytes.
     for app in (0..16).map(|n| format!("app-{n}")) {
-        site.text(&format!("app create {app}"));
-        site.text(&choose(&app, 64, 1_021));
+        site.ok(&format!("app create {app}"));
+        site.ok(&choose(&app, 64, 1_021));
     }
-    site.text(&choose("last", 2, 1_000));
-    assert!(site.refused(&choose("last", 3, 1_000)).contains("QUOTA_EXCEEDED"));
-    site.text(&choose("app-0", 63, 1_021));
+    site.ok(&choose("last", 2, 1_000));
+    site.refuses(&choose("last", 3, 1_000), "QUOTA_EXCEEDED");
+    site.ok(&choose("app-0", 63, 1_021));
 }
 
 #[test]
 fn an_expired_token_still_leads_to_the_tokens_that_it_issued() {
-    let site = Site::new();
+    let site = fleet();
     let parent = admin_token(&site, "parent --all-apps");
-    let mut issued = None;
-    eventually("a short token issues another in time", || {
+    let (short, lasting) = wait_for("a short token issues another in time", || {
         let short = admin_token(&site, &parent.calls("short --all-apps --ttl 3s"));
         let line = ["token", "lasting", "--scope", "admin", "--all-apps", "--token", &short.secret];
-        let secret = String::from_utf8(site.nodes.run(&line).stdout).unwrap().trim().to_owned();
-        let is_issued = !secret.is_empty();
-        issued = Some((short, Token { id: String::new(), secret }));
-        is_issued
+        let secret = String::from_utf8(site.run(&line).stdout).unwrap().trim().to_owned();
+        (!secret.is_empty()).then_some((short, Token { id: String::new(), secret }))
     });
-    let (short, lasting) = issued.unwrap();
     eventually("the short token expires", || !short.is_valid(&site));
     assert!(lasting.is_valid(&site));
-    site.text("token revoke parent --with-issued");
+    site.ok("token revoke parent --with-issued");
     assert!(!lasting.is_valid(&site));
 }
 
 /// App `a` has the first step, and a user `device`. The devices of `b` share that user name, each with its own password.
 fn with_shared_user_name(devices: usize) -> Site {
     let site = with_apps(&["a", "b"]);
-    site.set_user("device", "of-a", &["--app", "a"]);
+    set_user(&site, "device", "of-a", &["--app", "a"]);
     let users: Vec<_> =
         (0..devices).map(|n| format!("meter-{n}:pw-{n}")).chain(["probe:pw".into()]).collect();
-    site.text(&format!("login passwd import {} --hash plain --app b", site.file("users", &users.join("\n"))));
-    site.text("login add passwd --name first --app a");
-    site.text("login add passwd --name second --app b --by-client-id");
+    site.ok(&format!("login passwd import {} --hash plain --app b", site.file("users", &users.join("\n"))));
+    site.ok("login add passwd --name first --app a");
+    site.ok("login add passwd --name second --app b --by-client-id");
     site.open(EDGE, &device("probe", "probe", "pw")).bye();
     site
 }
@@ -219,13 +207,15 @@ fn with_shared_user_name(devices: usize) -> Site {
 #[test]
 fn a_user_of_one_app_does_not_lock_out_the_devices_of_another() {
     let site = with_apps(&["a", "b"]);
-    site.set_user("device", "of-a", &["--app", "a"]);
-    site.text("login add passwd --app a");
-    let (url, _) = serve(usize::MAX, &json!({ "result": "allow" }));
-    site.text(&format!("login add hook {url} --app b --within 4s"));
+    set_user(&site, "device", "of-a", &["--app", "a"]);
+    site.ok("login add passwd --app a");
+    let server = serve(&json!({ "result": "allow" }));
+    let url = server.url();
+    site.ok(&format!("login add hook {url} --app b --within 4s"));
     site.open(EDGE, &device("probe", "probe", "pw")).bye();
-    let codes: Vec<_> =
-        (0..20).map(|n| site.answer(&device(&format!("meter-{n}"), "device", &format!("pw-{n}")))).collect();
+    let codes: Vec<_> = (0..20)
+        .map(|n| site.connack(EDGE, &device(&format!("meter-{n}"), "device", &format!("pw-{n}"))))
+        .collect();
     assert_eq!(codes, [0; 20]);
 }
 
@@ -233,15 +223,15 @@ fn a_user_of_one_app_does_not_lock_out_the_devices_of_another() {
 fn a_login_that_another_app_admits_is_still_a_guess_at_the_first_app() {
     let site = with_shared_user_name(100);
     let is_slowed = |n| {
-        assert_eq!(site.answer(&device(&format!("meter-{n}"), "device", &format!("pw-{n}"))), 0);
-        site.answer(&device(&format!("new-{n}"), "device", "of-a")) == BUSY
+        assert_eq!(site.connack(EDGE, &device(&format!("meter-{n}"), "device", &format!("pw-{n}"))), 0);
+        site.connack(EDGE, &device(&format!("new-{n}"), "device", "of-a")) == BUSY
     };
     assert!((0..100).any(is_slowed));
 }
 
 /// A running `carillon trace terminal`.
 struct Trace {
-    child: Child,
+    _process: Process,
     lines: Receiver<String>,
 }
 
@@ -249,18 +239,9 @@ impl Trace {
     /// With a token that is limited to `app`. Returns once the edge is followed.
     fn start(site: &Site, app: &str, terminal: &str) -> Self {
         let token = admin_token(site, &format!("tracer --app {app}"));
-        let mut child = Command::new(find_binary().unwrap())
-            .args(["trace", "terminal", terminal, "--json", "--app", app, "--token", &token.secret])
-            .env("CARILLON_API", format!("127.0.0.1:{}", site.nodes.steady().nodes[0].ports.api))
-            .env("CARILLON_CA", site.dir.join("certs/ca.pem"))
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let (output, (sender, lines)) = (child.stdout.take().unwrap(), channel());
-        std::thread::spawn(move || {
-            BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-        });
-        let trace = Self { child, lines };
+        let line = token.calls(&format!("trace terminal {terminal} --json --app {app}"));
+        let (_process, lines) = Process::with_lines(&mut site.at(CONTROL).command(&line));
+        let trace = Self { _process, lines };
         trace.until("following");
         trace
     }
@@ -302,19 +283,13 @@ impl Trace {
     }
 }
 
-impl Drop for Trace {
-    fn drop(&mut self) {
-        let _ = self.child.kill().and_then(|()| self.child.wait());
-    }
-}
-
 #[test]
 fn apps_that_use_up_the_shared_traces_leave_another_its_own() {
     let site = with_apps(&["a", "b", "c", "d", "last"]);
     let start = |app| Trace::start(&site, app, "tv");
     let _shared: Vec<_> = ["a", "b", "c", "d"].into_iter().flat_map(|app| [app; 8]).map(start).collect();
     let _own = ["last"; 2].map(start);
-    assert!(site.refused("trace terminal tv --for 1ms --app last").contains("TOO_MANY_TRACES"));
+    site.refuses("trace terminal tv --for 1ms --app last", "TOO_MANY_TRACES");
 }
 
 #[test]
@@ -327,8 +302,8 @@ fn a_device_with_a_token_is_traced_only_in_the_app_that_its_token_names() {
     site.open(EDGE, &device("probe", "", &valid("probe"))).bye();
     let [own, other] = ["meters", "default"].map(|app| Trace::start(&site, app, "meter-1"));
 
-    assert_eq!(site.answer(&device("meter-1", "", &format!("{}x", valid("meter-1")))), BAD_PASSWORD);
-    assert_eq!(site.answer(&device("meter-1", "", &token("meter-1", 1))), NOT_AUTHORIZED);
+    assert_eq!(site.connack(EDGE, &device("meter-1", "", &format!("{}x", valid("meter-1")))), BAD_PASSWORD);
+    assert_eq!(site.connack(EDGE, &device("meter-1", "", &token("meter-1", 1))), NOT_AUTHORIZED);
     own.shows(&[("connect", "from 127.0.0.1"), ("refused", "step second: the client's login expired")]);
     for client_id in ["meter-1", "random"] {
         site.open(EDGE, &device(client_id, "", &valid("meter-1"))).bye();
@@ -342,10 +317,10 @@ fn a_device_with_a_token_is_traced_only_in_the_app_that_its_token_names() {
 fn a_trace_shows_a_wrong_password_only_with_the_reason_of_its_own_app() {
     let site = with_shared_user_name(2);
     let [of_a, of_b] = ["a", "b"].map(|app| Trace::start(&site, app, "meter-1"));
-    assert_eq!(site.answer(&device("meter-1", "a", "wrong")), BAD_PASSWORD);
+    assert_eq!(site.connack(EDGE, &device("meter-1", "a", "wrong")), BAD_PASSWORD);
     of_b.shows(&[("connect", "from 127.0.0.1"), ("refused", "step second: the password is wrong")]);
     // Both apps refuse this one, so neither learns its address.
-    assert_eq!(site.answer(&device("meter-1", "device", "wrong")), BAD_PASSWORD);
+    assert_eq!(site.connack(EDGE, &device("meter-1", "device", "wrong")), BAD_PASSWORD);
     of_a.shows(&[("refused", "step first: the password is wrong")]);
     of_b.shows(&[("refused", "step second: the password is wrong")]);
     let _meter = site.open(EDGE, &device("meter-1", "device", "pw-1"));
@@ -356,31 +331,35 @@ fn a_trace_shows_a_wrong_password_only_with_the_reason_of_its_own_app() {
 #[test]
 fn a_device_does_not_move_to_a_later_app_while_its_own_cannot_decide() {
     let site = with_apps(&["own", "later"]);
-    let (url, serving) = serve(1, &json!({ "result": "allow" }));
-    site.text(&format!("login add hook {url} --app own --register"));
+    let server = serve(&json!({ "result": "allow" }));
+    let url = server.url();
+    site.ok(&format!("login add hook {url} --app own --register"));
     site.open(EDGE, &device("tv", "ann", "old")).bye();
-    serving.join().unwrap();
-    site.set_user("ann", "pw", &["--app", "later"]);
-    site.text("login add passwd --app later");
+    stop_after_call(server);
+    set_user(&site, "ann", "pw", &["--app", "later"]);
+    site.ok("login add passwd --app later");
     site.open(EDGE, &device("stranger", "ann", "pw")).bye();
-    assert_eq!(site.answer(&device("tv", "ann", "pw")), BUSY);
-    site.text("terminal register tv --app later");
-    assert_eq!(site.answer(&device("tv", "ann", "pw")), 0);
+    assert_eq!(site.connack(EDGE, &device("tv", "ann", "pw")), BUSY);
+    site.ok("terminal register tv --app later");
+    assert_eq!(site.connack(EDGE, &device("tv", "ann", "pw")), 0);
 }
 
 #[test]
 fn neither_does_one_whose_terminal_is_its_user_name_and_login_test_says_so() {
     for options in ["--terminal mqtt:user", "--terminal name --require name={mqtt:user}"] {
         let site = with_apps(&["own", "later"]);
-        let (url, serving) = serve(1, &json!({ "result": "allow", "client_attrs": { "name": "ann" } }));
-        site.text(&format!("login add hook {url} --app own --register {options}"));
+        let server = serve(&json!({ "result": "allow", "client_attrs": { "name": "ann" } }));
+        let url = server.url();
+        site.ok(&format!("login add hook {url} --app own --register {options}"));
         site.open(EDGE, &device("first", "ann", "old")).bye();
-        serving.join().unwrap();
-        ["ann", "bob"].iter().for_each(|user| site.set_user(user, "pw", &["--app", "later"]));
-        site.text("login add passwd --app later");
+        stop_after_call(server);
+        ["ann", "bob"].iter().for_each(|user| set_user(&site, user, "pw", &["--app", "later"]));
+        site.ok("login add passwd --app later");
         site.open(EDGE, &device("stranger", "bob", "pw")).bye();
-        assert_eq!(site.answer(&device("second", "ann", "pw")), BUSY);
-        let refusal = site.refused("login test --client-id second --user ann --password pw");
-        assert!(refusal.contains("an earlier step knows the terminal"), "{refusal}");
+        assert_eq!(site.connack(EDGE, &device("second", "ann", "pw")), BUSY);
+        site.refuses(
+            "login test --client-id second --user ann --password pw",
+            "an earlier step knows the terminal",
+        );
     }
 }

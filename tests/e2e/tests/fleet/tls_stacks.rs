@@ -3,13 +3,13 @@
 mod bench;
 mod program;
 
-use std::{net::TcpStream, time::Instant};
+use std::time::Instant;
 
-use harness::{client::LIMIT, cluster::Ports};
+use harness::{client::LIMIT, cluster::Ports, process::Process};
 
 use self::{
     bench::{Bench, LENIENT, bench},
-    program::{Process, Program},
+    program::Program,
 };
 use super::*;
 
@@ -33,13 +33,12 @@ impl Bench {
 
     /// Connects a terminal for which twelve pushes wait, and receives them.
     fn receives_waiting_pushes(&self, mut program: impl FnMut() -> Program) {
-        let id = self.site.nodes.registered("plug");
+        let id = self.site.registered("plug");
         let payload = "x".repeat(120);
         let pushes: Vec<_> =
-            (0..12).map(|_| self.site.push(&format!("terminal:{id}"), &payload, &[])).collect();
+            (0..12).map(|_| self.site.push_news(&format!("terminal:{id}"), &payload)).collect();
         let mut program = program();
-        let token = self.site.json(&format!("terminal credential {id}"))["token"].take();
-        let connect = Connect::new(V311, &id).login("default", token.as_str().unwrap());
+        let connect = Connect::new(V311, &id).login("default", &self.site.credential(&id));
         assert_eq!(program.client.login(&connect).reason, 0);
         for _ in pushes {
             assert_eq!(program.client.take().text(), payload);
@@ -118,7 +117,7 @@ fn a_revoked_version_1_certificate_is_refused() {
         program.client.login(&Connect::new(V311, &unique("tv"))).reason
     };
     assert_eq!(answer(), 0);
-    site.text(&format!("login crl {}", site.dir.join("fleet.crl").display()));
+    site.ok(&format!("login crl {}", site.dir.join("fleet.crl").display()));
     eventually("the certificate is refused", || answer() == 5);
     bench.is_served(bench.tls_port(LENIENT), "-cert v1.pem -key device.key");
 }
@@ -194,25 +193,25 @@ fn a_failed_handshake_is_counted_and_logged_with_its_cause() {
     ] {
         bench.is_refused(EDGE, options, cause);
         let is_it = |line: &str| line.contains(&format!("\"{cause}\"")) && line.contains(offered);
-        eventually(&format!("the log tells {offered}"), || bench.log(EDGE).lines().any(is_it));
+        eventually(&format!("the log tells {offered}"), || bench.site.log(EDGE).lines().any(is_it));
     }
-    assert!(!bench.log(EDGE).contains("OtherError"));
+    assert!(!bench.site.log(EDGE).contains("OtherError"));
 }
 
 #[test]
 fn login_test_refuses_the_certificates_that_a_listener_refuses() {
     let bench = bench();
-    bench.site.text("login add certificate --terminal cn");
+    bench.site.ok("login add certificate --terminal cn");
     let test = |name: &str| {
         format!("login test --client-id any --certificate {}/{name}.pem", bench.site.dir.display())
     };
-    bench.site.text(&test("v3"));
+    bench.site.ok(&test("v3"));
     for (name, key, cause, why) in [
         ("v3-weak", "weak", "certificate-key", "too weak"),
         ("v3-sha1", "device", "certificate-algorithm", "SHA-1"),
         ("v3-server", "device", "certificate-usage", "servers only"),
     ] {
-        let said = bench.site.refused(&test(name));
+        let said = bench.site.fails(&test(name));
         assert!(said.contains("with node") && said.contains(why), "{said}");
         bench.is_refused(
             EDGE,
@@ -220,9 +219,9 @@ fn login_test_refuses_the_certificates_that_a_listener_refuses() {
             cause,
         );
     }
-    assert!(bench.site.refused(&test("v3-foreign")).contains("no trusted CA"));
-    assert!(bench.site.refused(&test("v1")).contains("with node 2"));
-    bench.site.text("login remove certificate");
+    bench.site.refuses(&test("v3-foreign"), "no trusted CA");
+    bench.site.refuses(&test("v1"), "with node 2");
+    bench.site.ok("login remove certificate");
 }
 
 #[test]
@@ -234,14 +233,12 @@ fn the_documented_haproxy_serves_tls_1_0_with_cbc_and_rsa_key_exchange() {
     let pem = bench.site.file("mqtt.pem", &(read("named.pem") + &read("device.key")));
     let port = Ports::allocate().unwrap().mqtt;
     let config = documented
-        .replace("127.0.0.1:1883", &bench.site.nodes.mqtt(EDGE).to_string())
+        .replace("127.0.0.1:1883", &bench.site.mqtt(EDGE).to_string())
         .replace("bind :8884", &format!("bind 127.0.0.1:{port}"))
         .replace("/etc/haproxy/mqtt.pem", &pem);
-    let mut command = Command::new("haproxy");
-    command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
-    command.args(["-db", "-f", &bench.site.file("haproxy.cfg", &config)]);
-    let _haproxy = Process(command.spawn().expect("haproxy: run scripts/setup.sh"));
-    eventually("HAProxy listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let mut haproxy = Command::new("haproxy");
+    haproxy.args(["-db", "-f", &bench.site.file("haproxy.cfg", &config)]);
+    let _haproxy = Process::serve(&mut haproxy, ([127, 0, 0, 1], port).into());
     for version in ["-tls1", "-tls1_1", "-tls1_2"] {
         bench.is_served(port, &format!("{version} -cipher AES128-SHA:@SECLEVEL=0"));
     }
@@ -249,26 +246,18 @@ fn the_documented_haproxy_serves_tls_1_0_with_cbc_and_rsa_key_exchange() {
 
 #[test]
 fn a_listener_serves_a_version_1_certificate_and_reads_the_names_of_old_tools() {
-    let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("tls")));
-    let setup = Setup {
-        binary: find_binary().unwrap(),
-        control: 1,
-        edges: 1,
-        listeners: Listeners::default(),
-        settings: "",
-    };
-    let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap();
-    bench::make_certificates(&dir);
-    let (file, port) =
-        (cluster.node(EDGE).data_dir().with_file_name("carillon.toml"), cluster.node(EDGE).ports.ws);
-    let section = format!(
-        "[mqtt]\ntls_address = \"127.0.0.1:{port}\"\ntls_cert = \"{0}/v1.pem\"\ntls_key = \"{0}/device.key\"\n\
+    let mut site = Site::with(1, 1).prepare();
+    bench::make_certificates(&site.dir);
+    let mqtt = format!(
+        "tls_cert = \"{0}/v1.pem\"\ntls_key = \"{0}/device.key\"\n\
          tls_client_ca = \"{0}/fleet.pem\"\ntls_client_allow_v1 = true",
-        dir.display()
+        site.dir.display()
     );
-    fs::write(&file, fs::read_to_string(&file).unwrap().replace("[mqtt]", &section)).unwrap();
-    let bench = Bench::of(Site::begin(runtime, cluster, dir, port));
-    bench.site.text("login add certificate --register");
+    listen_with_tls(&site, EDGE, &mqtt);
+    site.begin();
+    site.wait_for_level();
+    let (port, bench) = (site.ws(EDGE).port(), Bench { site });
+    bench.site.ok("login add certificate --register");
     // T61String and BMPString.
     for (name, mask) in [("meter_1", "0x4"), ("meter_2", "0x800")] {
         bench
@@ -287,5 +276,5 @@ fn a_listener_serves_a_version_1_certificate_and_reads_the_names_of_old_tools() 
             program.client.login(&Connect::new(V311, "any")).reason == 0
         });
     }
-    assert_eq!(bench.site.meant("all"), "meter_1 meter_2");
+    assert_eq!(terminals_in(&bench.site, "all"), "meter_1 meter_2");
 }

@@ -7,7 +7,8 @@ use harness::{
     build,
     packet::Packet,
     property::{self, Properties as _, Property, id},
-    server::server,
+    site::{Cli, dev},
+    wait_for,
 };
 
 use super::*;
@@ -18,20 +19,16 @@ const DELETED: &str = "terminal deleted";
 const ADMINISTRATIVE_ACTION: u8 = 0x98;
 
 /// One node, or a cluster.
-struct Broker<'a> {
-    command: &'a (dyn Fn(&[&str]) -> String + Sync),
+struct Broker {
+    cli: Cli,
     /// Two edges; on one node, the same twice.
     edges: [SocketAddr; 2],
     ws: SocketAddr,
 }
 
-impl Broker<'_> {
-    fn json(&self, line: &str) -> Value {
-        serde_json::from_str(&(self.command)(&line.split(' ').chain(["--json"]).collect::<Vec<_>>())).unwrap()
-    }
-
+impl Broker {
     fn token(&self, id: &str, options: &str) -> String {
-        self.json(&format!("terminal credential {id}{options}"))["token"].as_str().unwrap().to_owned()
+        self.cli.issue(&format!("terminal credential {id}{options}"))
     }
 
     fn open(&self, connect: &Connect) -> Client {
@@ -46,13 +43,11 @@ impl Broker<'_> {
 
     /// The terminal, once its record has this value.
     fn recorded(&self, id: &str, pointer: &str, value: &str) -> Value {
-        let mut terminal = Value::Null;
-        eventually(&format!("{id} has {value} at {pointer}"), || {
-            terminal = self.json(&format!("terminal get {id}"));
+        wait_for(&format!("{id} has {value} at {pointer}"), || {
+            let terminal = self.cli.json(&format!("terminal get {id}"));
             assert!(terminal.get("last_connection").is_some(), "{terminal}");
-            terminal.pointer(pointer).is_some_and(|found| found == value)
-        });
-        terminal
+            terminal.pointer(pointer).is_some_and(|found| found == value).then_some(terminal)
+        })
     }
 }
 
@@ -69,8 +64,8 @@ fn denied(text: &str) -> (u8, String) {
     (NOT_AUTHORIZED, text.to_owned())
 }
 
-fn a_credential_names_every_listener(broker: &Broker<'_>) {
-    let credential = broker.json("terminal credential listed");
+fn a_credential_names_every_listener(broker: &Broker) {
+    let credential = broker.cli.json("terminal credential listed");
     let listeners = credential["listeners"].as_array().unwrap();
     let [first, second] = broker.edges.map(|edge| format!("mqtt://{edge}"));
     for url in [first, second, format!("ws://{}/mqtt", broker.ws)] {
@@ -78,7 +73,7 @@ fn a_credential_names_every_listener(broker: &Broker<'_>) {
     }
 }
 
-fn an_expired_credential_is_called_expired(broker: &Broker<'_>) {
+fn an_expired_credential_is_called_expired(broker: &Broker) {
     let token = broker.token("brief", " --ttl 1s");
     eventually("it expires", || broker.answer(&device("brief", "default", &token)).0 == NOT_AUTHORIZED);
     assert_eq!(broker.answer(&device("brief", "default", &token)), denied(EXPIRED));
@@ -94,28 +89,26 @@ fn an_expired_credential_is_called_expired(broker: &Broker<'_>) {
     assert_eq!(farewell(&mut client), denied(EXPIRED));
 }
 
-fn a_connection_that_outlives_its_credential_is_told_so(broker: &Broker<'_>) {
-    let mut opened = None;
-    eventually("a credential is used in time", || {
+fn a_connection_that_outlives_its_credential_is_told_so(broker: &Broker) {
+    let (mut client, _) = wait_for("a credential is used in time", || {
         let connect = device("outlived", "default", &broker.token("outlived", " --ttl 2s"));
-        opened = Some(Client::ask(broker.edges[0], &connect)).filter(|(_, answer)| answer.reason == 0);
-        opened.is_some()
+        Some(Client::ask(broker.edges[0], &connect)).filter(|(_, answer)| answer.reason == 0)
     });
-    assert_eq!(farewell(&mut opened.unwrap().0), denied(EXPIRED));
+    assert_eq!(farewell(&mut client), denied(EXPIRED));
 }
 
-fn a_revoked_terminal_is_told_and_explained(broker: &Broker<'_>) {
+fn a_revoked_terminal_is_told_and_explained(broker: &Broker) {
     let connect = device("stolen", "default", &broker.token("stolen", ""));
     let mut client = broker.open(&connect);
-    broker.json("terminal revoke stolen");
+    broker.cli.json("terminal revoke stolen");
     assert_eq!(farewell(&mut client), denied(REVOKED));
     assert_eq!(broker.answer(&connect), denied(REVOKED));
     assert_eq!(broker.answer(&device("stolen", "default", "a guess")), (BAD_PASSWORD, String::new()));
     broker.recorded("stolen", "/last_connection/end_reason", "revoked");
     broker.recorded("stolen", "/last_refusal/reason", "revoked");
 
-    let push = broker.json("push --to terminal:stolen --topic news --payload x")["push"].clone();
-    let explain = || broker.json(&format!("explain {push} stolen"));
+    let push = broker.cli.json("push --to terminal:stolen --topic news --payload x")["push"].clone();
+    let explain = || broker.cli.json(&format!("explain {push} stolen"));
     let explained = explain();
     let words = explained["words"].as_str().unwrap();
     assert!(words.contains("is revoked") && words.contains("is being refused (revoked)"), "{words}");
@@ -126,33 +119,33 @@ fn a_revoked_terminal_is_told_and_explained(broker: &Broker<'_>) {
     assert_eq!(explain()["revoked"], false);
 }
 
-fn a_deleted_terminal_is_told_and_leaves_no_record(broker: &Broker<'_>) {
+fn a_deleted_terminal_is_told_and_leaves_no_record(broker: &Broker) {
     let connect = device("sold", "default", &broker.token("sold", ""));
     let mut client = broker.open(&connect);
     broker.recorded("sold", "/last_connection/protocol", "5");
-    broker.json("terminal delete sold");
+    broker.cli.json("terminal delete sold");
     assert_eq!(farewell(&mut client), (ADMINISTRATIVE_ACTION, DELETED.to_owned()));
     assert_eq!(broker.answer(&connect), denied(DELETED));
-    broker.json("terminal register sold");
+    broker.cli.json("terminal register sold");
     assert_eq!(broker.answer(&connect), denied(DELETED));
     assert_eq!(broker.recorded("sold", "/last_refusal/reason", "deleted")["last_connection"], Value::Null);
 
-    broker.json("terminal register unproven");
+    broker.cli.json("terminal register unproven");
     let mut anonymous = broker.open(&Connect::new(V5, "unproven"));
-    broker.json("terminal delete unproven");
+    broker.cli.json("terminal delete unproven");
     assert_eq!(farewell(&mut anonymous), (ADMINISTRATIVE_ACTION, String::new()));
 }
 
-fn a_terminal_of_a_deleted_app_is_called_deleted(broker: &Broker<'_>) {
-    broker.json("app create closed");
+fn a_terminal_of_a_deleted_app_is_called_deleted(broker: &Broker) {
+    broker.cli.json("app create closed");
     let connect = device("tv", "closed", &broker.token("tv", " --app closed"));
     let mut client = broker.open(&connect);
-    broker.json("app delete closed --confirm closed");
+    broker.cli.json("app delete closed --confirm closed");
     assert_eq!(farewell(&mut client), denied(DELETED));
     assert_eq!(broker.answer(&connect), denied(DELETED));
 }
 
-fn the_newest_connection_and_refusal_are_recorded(broker: &Broker<'_>) {
+fn the_newest_connection_and_refusal_are_recorded(broker: &Broker) {
     let token = broker.token("meter", "");
     let mut old = broker.open(&device("meter", "default", &token));
     let new = Client::open_with(broker.edges[1], &Connect::new(V311, "meter").login("default", &token)).0;
@@ -168,22 +161,22 @@ fn the_newest_connection_and_refusal_are_recorded(broker: &Broker<'_>) {
     assert_eq!(broker.answer(&device("meter", "default", "hunter2")).0, BAD_PASSWORD);
     let terminal = broker.recorded("meter", "/last_refusal/reason", "bad-credential");
     assert_eq!(terminal["last_refusal"]["proven"], false);
-    let text = (broker.command)(&["terminal", "get", "meter"]);
+    let text = broker.cli.ok("terminal get meter");
     assert!(text.contains("MQTT 3.1.1 over tcp") && text.contains("bad-credential"), "{text}");
     assert!(!format!("{terminal}{text}").contains("hunter2"));
 }
 
-fn unregistered_clients_are_listed_in_pages(broker: &Broker<'_>) {
+fn unregistered_clients_are_listed_in_pages(broker: &Broker) {
     let guest = |id| Connect::new(V5, id);
     let connects =
         [guest("guest-a"), guest("guest-b"), guest("guest-c").lasting(), guest("guest-d").lasting()];
     let _clients = connects.map(|connect| broker.open(&connect));
     let _member = broker.open(&device("guest-member", "default", &broker.token("guest-member", "")));
     let _joined = Client::open_with(broker.edges[1], &guest("guest-joined"));
-    broker.json("terminal register guest-joined");
+    broker.cli.json("terminal register guest-joined");
     let (mut listed, mut after) = (BTreeSet::new(), Some(String::new()));
     while let Some(cursor) = after {
-        let page = broker.json(&format!("terminal unregistered --limit 1 --after={cursor}"));
+        let page = broker.cli.json(&format!("terminal unregistered --limit 1 --after={cursor}"));
         let clients = page["clients"].as_array().unwrap();
         assert!(clients.len() <= 1, "{page}");
         listed.extend(clients.iter().map(|it| format!("{} {}", it["id"].as_str().unwrap(), it["session"])));
@@ -191,16 +184,13 @@ fn unregistered_clients_are_listed_in_pages(broker: &Broker<'_>) {
     }
     listed.retain(|client| client.starts_with("guest-"));
     assert_eq!(Vec::from_iter(listed), ["guest-a false", "guest-b false", "guest-c true", "guest-d true"]);
-    broker.json("app create apart");
-    assert_eq!(broker.json("terminal unregistered --app apart")["clients"], json!([]));
+    broker.cli.json("app create apart");
+    assert_eq!(broker.cli.json("terminal unregistered --app apart")["clients"], json!([]));
 }
 
 /// The cases use different terminals, and mostly wait for records, so they run side by side.
-fn run_cases(broker: &Broker<'_>) {
-    eventually("the cluster has its level", || {
-        broker.json("cluster status")["level"] == cluster_proto::Level::NEWEST.number()
-    });
-    let cases: [fn(&Broker<'_>); 8] = [
+fn run_cases(broker: &Broker) {
+    let cases: [fn(&Broker); 8] = [
         a_credential_names_every_listener,
         an_expired_credential_is_called_expired,
         a_connection_that_outlives_its_credential_is_told_so,
@@ -219,37 +209,37 @@ fn run_cases(broker: &Broker<'_>) {
 
 #[test]
 fn one_node_tells_devices_and_owners_about_connections() {
-    let node = server();
-    run_cases(&Broker { command: &|line| node.command(line), edges: [node.mqtt; 2], ws: node.ws });
+    let site = dev();
+    site.wait_for_level();
+    run_cases(&Broker { cli: site.at(1), edges: [site.mqtt(1); 2], ws: site.ws(1) });
 }
 
 #[test]
 fn three_nodes_tell_devices_and_owners_about_connections_and_a_lost_edge() {
-    let nodes = Nodes::start(Listeners { anonymous: true, websocket: true });
-    let edge = harness::nodes::EDGE;
-    let command = |line: &[&str]| nodes.command(line);
-    let broker = Broker { command: &command, edges: [nodes.mqtt(edge), nodes.mqtt(2)], ws: nodes.ws(3) };
+    let mut site = Site::with(3, 1).anonymous().websocket().start();
+    site.wait_for_level();
+    let edge = 4;
+    let broker = Broker { cli: site.at(edge), edges: [site.mqtt(edge), site.mqtt(2)], ws: site.ws(3) };
     run_cases(&broker);
 
     let connect = device("stranded", "default", &broker.token("stranded", ""));
     let _client = broker.open(&connect);
     broker.recorded("stranded", "/last_connection/protocol", "5");
-    let mut alone = nodes.alone();
-    alone.kill(edge);
-    drop(alone);
+    site.kill(edge);
+    site.heal();
     broker.recorded("stranded", "/last_connection/end_reason", "edge-lost");
 }
 
 #[test]
 fn a_login_step_tells_expired_revoked_and_deleted_apart_but_not_to_another_user() {
-    let site = Site::new();
-    let edge = site.nodes.mqtt(EDGE);
-    let broker = Broker { command: &|line| site.nodes.command(line), edges: [edge; 2], ws: edge };
-    let tls = json!(format!("mqtts://127.0.0.1:{}", site.tls_port));
-    assert!(broker.json("terminal credential secure")["listeners"].as_array().unwrap().contains(&tls));
-    site.set_user("ann", "pw", &[]);
-    site.set_user("eve", "pw", &[]);
-    site.text("login add passwd --register");
+    let site = fleet();
+    let edge = site.mqtt(EDGE);
+    let broker = Broker { cli: site.at(EDGE), edges: [edge; 2], ws: edge };
+    let tls = json!(format!("mqtts://{}", site.ws(EDGE)));
+    assert!(broker.cli.json("terminal credential secure")["listeners"].as_array().unwrap().contains(&tls));
+    set_user(&site, "ann", "pw", &[]);
+    set_user(&site, "eve", "pw", &[]);
+    site.ok("login add passwd --register");
     let sign = owners::issuer(&site, "--register");
     site.open(EDGE, &device("any", "", &sign(json!({ "sub": "meter" })))).bye();
     assert_eq!(
@@ -261,28 +251,28 @@ fn a_login_step_tells_expired_revoked_and_deleted_apart_but_not_to_another_user(
     assert_eq!(broker.answer(&device("phone", "ann", "wrong")), (BAD_PASSWORD, String::new()));
     broker.recorded("phone", "/last_refusal/reason", "bad-credential");
     broker.recorded("meter", "/last_refusal/reason", "credential-expired");
-    site.text("terminal revoke phone");
+    site.ok("terminal revoke phone");
     assert_eq!(broker.answer(&device("phone", "ann", "pw")), denied(REVOKED));
     assert_eq!(broker.answer(&device("phone", "eve", "pw")), denied(""));
-    site.text("terminal delete phone");
+    site.ok("terminal delete phone");
     assert_eq!(broker.answer(&device("phone", "ann", "pw")), denied(DELETED));
 }
 
 #[test]
 fn a_refusal_for_size_is_named_in_the_log_and_in_terminal_get() {
-    let site = Site::new();
-    let mut client = site.open(EDGE, &site.terminal("zigbee"));
+    let site = fleet();
+    let mut client = site.open(EDGE, &site.login("zigbee"));
     let mut header = vec![0x31];
     build::variable(1_400_000, &mut header);
     client.send(&header);
     client.is_thrown_out(&[0x95]);
     eventually("the edge's log names the terminal, the size and the setting", || {
-        let log = site.nodes.steady().nodes[EDGE as usize - 1].log().unwrap();
+        let log = site.log(EDGE);
         log.lines()
             .any(|line| ["zigbee", "1400004", "mqtt.packet_size_max"].iter().all(|it| line.contains(it)))
     });
     eventually("`terminal get` names the reason code", || {
-        site.text("terminal get zigbee").contains("refused (packet too large, 0x95)")
+        site.ok("terminal get zigbee").contains("refused (packet too large, 0x95)")
     });
     let last = &site.json("terminal get zigbee")["last_connection"];
     assert_eq!((&last["end_reason"], &last["end_code"]), (&json!("refused"), &json!(0x95)));

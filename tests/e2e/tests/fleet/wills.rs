@@ -20,13 +20,13 @@ fn will(id: &str) -> Will {
 }
 
 fn published(site: &Site, watcher: &mut Client) -> Vec<String> {
-    site.nodes.push("topic", &["--topic", "gone/end", "--payload", "end"]);
+    site.push("topic", &["--topic", "gone/end", "--payload", "end"]);
     watcher.texts_until("end")
 }
 
 #[test]
 fn after_auth_the_will_of_a_lost_edge_is_checked_against_the_new_credential() {
-    let site = Site::with_edges(2);
+    let mut site = with_edges(2);
     let mut watcher = watcher(&site, EDGE + 1);
     let proof = |id: &str, filters: &str| {
         let token = site.json(&format!("terminal credential {id}{filters}"))["token"].take();
@@ -42,35 +42,33 @@ fn after_auth_the_will_of_a_lost_edge_is_checked_against_the_new_credential() {
             assert!(matches!(client.receive(), Packet::Auth(_)));
             client
         });
-    let mut nodes = site.nodes.alone();
-    let api = format!("127.0.0.1:{}", nodes.node(CONTROL).ports.api);
-    nodes.kill(EDGE);
-    site.nodes.command(&["login", "rules", "set", "allow all other", "--api", &api]);
-    drop(nodes);
+    site.kill(EDGE);
+    site.at(CONTROL).ok(&["login", "rules", "set", "allow all other"]);
+    site.heal();
     assert_eq!(watcher.take().text(), "widened");
     assert_eq!(published(&site, &mut watcher), [""; 0]);
 }
 
 #[test]
 fn a_delayed_will_is_discarded_if_its_user_or_step_is_changed_or_removed() {
-    let site = Site::new();
+    let site = fleet();
     let mut watcher = watcher(&site, EDGE);
     let users = ["kept", "changed", "removed", "demoted", "step"];
-    users
-        .iter()
-        .for_each(|user| site.set_user(user, "pw", if *user == "demoted" { &["--superuser"] } else { &[] }));
-    site.text("login add passwd --name first --client-id-prefix step");
-    site.text("login add passwd --name second --by-client-id");
+    users.iter().for_each(|user| {
+        set_user(&site, user, "pw", if *user == "demoted" { &["--superuser"] } else { &[] })
+    });
+    site.ok("login add passwd --name first --client-id-prefix step");
+    site.ok("login add passwd --name second --by-client-id");
     let delayed = |id| will(id).with(property::four(id::WILL_DELAY, 3_600));
     for user in users {
         site.open(EDGE, &device(user, user, "pw").resume().will(delayed(user))).hang_up();
     }
-    eventually("all are offline", || site.meant("online") == "watcher");
-    site.set_user("changed", "pw", &["--rule", "deny all gone/+"]);
-    site.set_user("demoted", "pw", &[]);
-    site.text("login passwd remove removed");
-    site.text("login remove first");
+    eventually("all are offline", || terminals_in(&site, "online") == "watcher");
+    set_user(&site, "changed", "pw", &["--rule", "deny all gone/+"]);
+    set_user(&site, "demoted", "pw", &[]);
+    site.ok("login passwd remove removed");
+    site.ok("login remove first");
     // Registering an id ends its session, and so the delay.
-    users.iter().for_each(|user| drop(site.text(&format!("terminal register {user}"))));
+    users.iter().for_each(|user| drop(site.ok(&format!("terminal register {user}"))));
     assert_eq!(published(&site, &mut watcher), ["kept"]);
 }

@@ -1,10 +1,8 @@
 //! `/metrics` over TLS and with a token.
 
-use std::fs;
+use std::{fs, process::Command};
 
-use harness::eventually;
-
-use crate::monitoring::Site;
+use harness::{eventually, site::Site};
 
 const OLD: &str = "an-old-token-of-some-length";
 const NEW: &str = "a-new-token-of-some-length";
@@ -19,12 +17,16 @@ fn metrics_need_tls_and_a_token_which_sighup_renews_and_probes_need_neither() {
         fs::write(&cert, made.cert.pem()).and_then(|()| fs::write(&key, made.signing_key.serialize_pem()))
     };
     issue().and_then(|()| fs::write(&token, OLD)).expect("write");
-    let settings = format!("[http]\ntls_cert = {cert:?}\ntls_key = {key:?}\ntoken_file = {token:?}");
-    let site = Site::new(1, |_, config| config.replace("[http]", &settings));
+    let mut site = Site::with(1, 1).prepare();
+    let http = format!("tls_cert = {cert:?}\ntls_key = {key:?}\ntoken_file = {token:?}");
+    [1, 2].into_iter().for_each(|id| site.configure(id, "http", &http));
+    site.begin();
     let get = |scheme: &str, path: &str, token: &str| {
-        let arguments =
-            ["--cacert", cert.to_str().expect("text"), "-H", &format!("authorization: Bearer {token}")];
-        site.curl(&format!("{scheme}://{}{path}", site.http(1)), &arguments)
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "-w", "%{http_code}", "--oauth2-bearer", token, "--cacert"]).arg(&cert);
+        let output = curl.arg(format!("{scheme}://{}{path}", site.http(1))).output().expect("curl");
+        let mut body = String::from_utf8(output.stdout).expect("text");
+        (body.split_off(body.len() - 3).parse::<u16>().expect("a status"), body)
     };
 
     assert!(get("https", "/metrics", OLD).1.contains("process_cpu_seconds_total "));
@@ -36,7 +38,7 @@ fn metrics_need_tls_and_a_token_which_sighup_renews_and_probes_need_neither() {
 
     issue().and_then(|()| fs::write(&token, NEW)).expect("write");
     assert_eq!(get("https", "/metrics", OLD).0, 0, "the old certificate is not trusted");
-    site.nodes.steady().nodes[0].hang_up().expect("a signal");
+    site.node(1).hang_up().expect("a signal");
     eventually("both are read again", || get("https", "/metrics", NEW).0 == 200);
     assert_eq!(get("https", "/metrics", OLD).0, 401);
 }

@@ -2,13 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
     sync::{Arc, Mutex},
-    thread,
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use harness::{http::Response, mock_server::MockServer};
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde_json::Value;
 
@@ -27,29 +25,25 @@ pub(crate) struct Span {
 }
 
 pub(crate) struct Collector {
-    pub(crate) address: SocketAddr,
+    pub(crate) server: MockServer,
     spans: Arc<Mutex<Vec<Span>>>,
 }
 
 impl Collector {
-    pub(crate) fn start() -> Self {
-        Self::answering(&[])
-    }
-
-    /// The first posts get these statuses and bodies, and the spans of those with another status than 200 are not kept.
-    pub(crate) fn answering(first: &'static [(u16, &'static [u8])]) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let collector = Self { address: listener.local_addr().expect("an address"), spans: Arc::default() };
-        let spans = Arc::clone(&collector.spans);
-        let answers = first.iter().copied().chain(std::iter::repeat((200, &[][..])));
-        thread::spawn(move || {
-            listener
-                .incoming()
-                .flatten()
-                .zip(answers)
-                .for_each(|(stream, answer)| drop(take(&stream, &spans, answer)));
+    /// The first posts get these statuses and bodies, and later ones 200. Only the spans of posts with 200 are kept.
+    pub(crate) fn start(first: &'static [(u16, &'static [u8])]) -> Self {
+        let (spans, mut first) = (Arc::<Mutex<Vec<Span>>>::default(), first.iter());
+        let kept = Arc::clone(&spans);
+        let server = MockServer::start(move |post| {
+            assert_eq!(
+                (post.route(), post.header("content-type")),
+                ("POST /v1/traces", Some("application/x-protobuf"))
+            );
+            let (status, body) = first.next().copied().unwrap_or((200, &[]));
+            kept.lock().expect("lock").extend(decode(&post.body).into_iter().filter(|_| status == 200));
+            Response::new(status).with_body(body)
         });
-        collector
+        Self { server, spans }
     }
 
     pub(crate) fn spans(&self, wanted: impl Fn(&Span) -> bool) -> Vec<Span> {
@@ -61,25 +55,6 @@ impl Collector {
         harness::eventually("a span", || !self.spans(&wanted).is_empty());
         self.spans(wanted).remove(0)
     }
-}
-
-fn take(
-    mut stream: &TcpStream,
-    spans: &Mutex<Vec<Span>>,
-    (status, answer): (u16, &[u8]),
-) -> std::io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    let head: Vec<_> =
-        (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let Some(len) = head.iter().find_map(|line| line.strip_prefix("content-length: ")) else { return Ok(()) };
-    assert_eq!(head[0], "POST /v1/traces HTTP/1.1");
-    assert!(head.contains(&"content-type: application/x-protobuf".to_owned()), "{head:?}");
-    let mut body = vec![0; len.parse().expect("a length")];
-    reader.read_exact(&mut body)?;
-    let read = decode(&body);
-    spans.lock().expect("lock").extend(read.into_iter().filter(|_| status == 200));
-    write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", answer.len())?;
-    stream.write_all(answer)
 }
 
 fn decode(body: &[u8]) -> Vec<Span> {

@@ -3,18 +3,23 @@
 use std::net::{SocketAddr, TcpListener};
 
 use cluster_grpc::admin::{Audience, Everyone, PushRequest, audience::Of, pushes_client::PushesClient};
-use harness::{eventually, packet::Publish, property::Value as Property};
+use harness::{
+    eventually,
+    http::Request,
+    packet::Publish,
+    property::Value as Property,
+    site::{Site, block_on},
+};
 use serde_json::{Value, json};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use crate::monitoring::{Site, TO_ALL, collector::Collector};
+use super::{EDGE, TO_ALL, collector::Collector, wait_live};
 
 const CALLER: &str = "00f067aa0ba902b7";
 
 fn traced(collector: SocketAddr, sample: f64) -> Site {
-    Site::new(1, |_, config| {
-        format!("{config}\n[traces]\nendpoint = \"http://{collector}\"\nsample = {sample}")
-    })
+    Site::with(1, 1)
+        .settings(&format!("[traces]\nendpoint = \"http://{collector}\"\nsample = {sample}"))
+        .start()
 }
 
 fn trace(number: u8) -> String {
@@ -33,48 +38,33 @@ fn told(message: &Publish, name: &str) -> Vec<String> {
     message.properties.iter().filter_map(value).collect()
 }
 
-impl Site {
-    fn api(&self) -> String {
-        format!("https://127.0.0.1:{}", self.nodes.steady().nodes[self.edge as usize - 1].ports.api)
-    }
+/// Pushes to all terminals over HTTP/JSON, at the edge.
+fn post(site: &Site, traceparent: &str, more: Value) -> Value {
+    let mut push = json!({"audience": {"expression": "all"}, "topic": "news", "text": "hello", "qos": 1});
+    push.as_object_mut().expect("an object").extend(more.as_object().cloned().unwrap_or_default());
+    let request = Request::new("POST /v1/pushes").with_body(push.to_string());
+    site.request(EDGE, request.with_header("traceparent", traceparent).with_header("tracestate", "a=1"))
+        .json()
+}
 
-    fn bearer(&self) -> String {
-        format!("Bearer {}", self.nodes.steady().admin_token)
-    }
-
-    /// To all, as JSON, at the edge.
-    fn post(&self, traceparent: &str, more: Value) -> Value {
-        let mut push = json!({"audience": {"expression": "all"}, "topic": "news", "text": "hello", "qos": 1});
-        push.as_object_mut().expect("an object").extend(more.as_object().cloned().unwrap_or_default());
-        let headers = [format!("authorization: {}", self.bearer()), format!("traceparent: {traceparent}")];
-        let arguments =
-            ["-H", &headers[0], "-H", &headers[1], "-H", "tracestate: a=1", "--json", &push.to_string()];
-        serde_json::from_str(&self.curl(&format!("{}/v1/pushes", self.api()), &arguments).1).expect("JSON")
-    }
-
-    /// The same over gRPC.
-    fn call(&self, traceparent: &str) {
-        let audience = Some(Audience { of: Some(Of::All(Everyone {})) });
-        let mut request =
-            tonic::Request::new(PushRequest { audience, topic: "news".into(), qos: 1, ..Default::default() });
-        request.metadata_mut().insert("authorization", self.bearer().parse().expect("a value"));
-        request.metadata_mut().insert("traceparent", traceparent.parse().expect("a value"));
-        let ca = Certificate::from_pem(&self.nodes.steady().ca);
-        let endpoint = Endpoint::from_shared(self.api()).expect("a URL");
-        let endpoint = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("TLS");
-        let call = async { PushesClient::new(endpoint.connect_lazy()).push(request).await };
-        tokio::runtime::Runtime::new().expect("a runtime").block_on(call).expect("accepted");
-    }
+/// Like `post`, over gRPC.
+fn call(site: &Site, traceparent: &str) {
+    let audience = Some(Audience { of: Some(Of::All(Everyone {})) });
+    let mut request =
+        site.grpc_request(PushRequest { audience, topic: "news".into(), qos: 1, ..Default::default() });
+    request.metadata_mut().insert("traceparent", traceparent.parse().expect("a value"));
+    block_on(async { PushesClient::new(site.endpoint(EDGE).connect_lazy()).push(request).await })
+        .expect("accepted");
 }
 
 #[test]
 fn a_push_is_one_trace_from_its_caller_through_two_nodes_to_its_terminals() {
-    let collector = Collector::start();
-    let site = traced(collector.address, 0.0);
-    let mut terminals = ["a", "b", "c"].map(|kind| site.terminal(&site.nodes.registered(kind)));
-    terminals.iter_mut().for_each(|terminal| site.wait_live(terminal));
+    let collector = Collector::start(&[]);
+    let site = traced(collector.server.address, 0.0);
+    let mut terminals = ["a", "b", "c"].map(|kind| site.connect(EDGE, &site.login(&site.registered(kind))));
+    terminals.iter_mut().for_each(|terminal| wait_live(&site, terminal));
 
-    let first = site.post(&parent(1, "01"), json!({"idempotency_key": "k"}));
+    let first = post(&site, &parent(1, "01"), json!({"idempotency_key": "k"}));
     let messages = terminals.each_mut().map(|terminal| terminal.take());
     let named = |number, name: &str| collector.span(|span| span.trace == trace(number) && span.name == name);
     let [push, commit, dispatch, write, acknowledge] =
@@ -91,23 +81,23 @@ fn a_push_is_one_trace_from_its_caller_through_two_nodes_to_its_terminals() {
         assert_eq!(told(message, "tracestate"), ["a=1"]);
     }
 
-    let again = site.post(&parent(2, "01"), json!({"idempotency_key": "k"}));
+    let again = post(&site, &parent(2, "01"), json!({"idempotency_key": "k"}));
     assert_eq!((&again["push"], &again["repeated"]), (&first["push"], &json!(true)), "{again}");
     assert_eq!(named(2, "push").attributes["carillon.repeated"], "true");
 
-    site.post(&parent(3, "01"), json!({"topic": "a/#"}));
+    post(&site, &parent(3, "01"), json!({"topic": "a/#"}));
     assert_eq!(named(3, "push").error, "TOPIC_INVALID");
 
-    site.call(&parent(4, "00"));
+    call(&site, &parent(4, "00"));
     assert_eq!(told(&terminals[0].take(), "traceparent"), [parent(4, "00")]);
-    site.post("nonsense", json!({}));
+    post(&site, "nonsense", json!({}));
     assert_eq!(told(&terminals[0].take(), "traceparent"), [""; 0]);
 
     let own = json!([{"name": "traceparent", "value": parent(5, "01")}]);
-    site.post(&parent(6, "01"), json!({"properties": {"user_properties": own}}));
+    post(&site, &parent(6, "01"), json!({"properties": {"user_properties": own}}));
     assert_eq!(told(&terminals[0].take(), "traceparent"), [parent(5, "01")]);
 
-    site.call(&parent(7, "01"));
+    call(&site, &parent(7, "01"));
     assert_eq!([named(5, "dispatch").parent, named(7, "push").parent], [CALLER; 2]);
     let others = collector.spans(|span| ![1, 2, 3, 5, 7].map(trace).contains(&span.trace));
     assert!(others.is_empty(), "{others:?}");
@@ -120,15 +110,15 @@ fn a_collector_that_never_answers_costs_spans_which_are_counted_and_no_push() {
     let dropped = |outcome| site.metric(1, &format!("carillon_trace_spans_total{{outcome=\"{outcome}\"}}"));
     let batch = TO_ALL.repeat(1_000);
     eventually("the queue is full", || {
-        assert_eq!(site.nodes.push_all(&batch).len(), 1_000);
+        assert_eq!(site.push_all(&batch).len(), 1_000);
         dropped("queue-full") > Some(0.0)
     });
     drop(silent);
     eventually("posts fail", || dropped("failed") > Some(0.0));
 
-    let mut terminal = site.terminal(&site.nodes.registered("a"));
+    let mut terminal = site.connect(EDGE, &site.login(&site.registered("a")));
     let begun = [(); 2].map(|()| {
-        site.push("all");
+        site.push_news("all", "hello");
         told(&terminal.take(), "traceparent").remove(0)
     });
     assert_ne!(begun[0][..35], begun[1][..35], "each push begins a trace of its own");
@@ -136,18 +126,18 @@ fn a_collector_that_never_answers_costs_spans_which_are_counted_and_no_push() {
 
 #[test]
 fn without_a_collector_a_message_goes_as_it_came() {
-    let site = Site::new(1, |_, config| config);
-    let mut terminal = site.terminal(&site.nodes.registered("a"));
-    site.post(&parent(1, "01"), json!({}));
+    let site = Site::start(1, 1);
+    let mut terminal = site.connect(EDGE, &site.login(&site.registered("a")));
+    post(&site, &parent(1, "01"), json!({}));
     assert_eq!(told(&terminal.take(), "traceparent"), [""; 0]);
 }
 
 #[test]
 fn a_post_is_retried_after_a_503_and_rejected_spans_count_as_failed() {
     const ONE_REJECTED: &[u8] = &[0x0a, 2, 0x08, 1];
-    let collector = Collector::answering(&[(503, &[]), (200, ONE_REJECTED)]);
-    let site = traced(collector.address, 1.0);
-    site.push("all");
+    let collector = Collector::start(&[(503, &[]), (200, ONE_REJECTED)]);
+    let site = traced(collector.server.address, 1.0);
+    site.push_news("all", "hello");
     collector.span(|span| span.parent.is_empty());
     eventually("it is counted", || {
         site.metric(1, "carillon_trace_spans_total{outcome=\"failed\"}") == Some(1.0)

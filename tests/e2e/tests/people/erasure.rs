@@ -4,9 +4,10 @@ use std::{fs, io::Read as _, path::Path};
 
 use cluster_proto::NodeId;
 use flate2::read::GzDecoder;
-use harness::eventually;
+use harness::{eventually, site::Site};
 
 use super::personal::start;
+use crate::backup::operator::back_up;
 
 // These repeat nothing, so compression leaves their first occurrence in a block as it is.
 const NAME: &str = "Qz7xKw9vJp3mTb5y";
@@ -49,7 +50,7 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
     site.ok(&format!("terminal update --where terminal:phone --alias {NAME}"));
     site.ok(&format!("audience save vip alias:{NAME},bob"));
     site.ok(&format!("opt-out remove --alias {NAME}"));
-    let mut phone = site.connect(1, &site.login("phone")).0;
+    let mut phone = site.open(1, &site.login("phone").resume());
     site.ok(&format!(
         "push --to user:{NAME} --title {SECRET} --label campaign=sale --idempotency-key {NAME}"
     ));
@@ -58,7 +59,7 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
     site.ok(&format!("push --to alias:{NAME},bob --title Both --label campaign=sale"));
     phone.take();
     phone.publish("notes", SECRET, 1);
-    site.back_up("before.backup");
+    back_up(&site, "before.backup");
     eventually("the export is complete", || {
         let export = site.json(&format!("user export {NAME}"));
         let len = |part: &str| export[part].as_array().unwrap().len();
@@ -71,17 +72,16 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
     let data = [1, 2, 3].map(|id| site.dir.join(format!("node-{id}/data")));
     eventually("every replica has the user", || data.iter().all(|dir| !traces(dir).is_empty()));
 
-    site.runtime.block_on(site.cluster.node(3).stop()).unwrap();
+    site.stop(3);
     let before = stored(&data[2], 3);
     assert!(
         ["log entry", "row"].iter().all(|kind| before.iter().any(|it| it.starts_with(kind))),
         "{before:?}"
     );
-    site.launch(3);
-    site.wait_ready(3);
+    site.restart(3);
 
     assert_eq!(site.json(&format!("user erase {NAME}"))["deleted_devices"], 1);
-    let check_responses = |site: &crate::backup::site::Site| {
+    let check_responses = |site: &Site| {
         for line in ["pushes", "campaigns", "events", "audit", "audience list", "users", "terminal list"] {
             let text = site.ok(&format!("{line} --json"));
             assert!(!has_trace(text.as_bytes()), "{line}: {text}");
@@ -105,7 +105,7 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
         .unwrap();
     assert!(!rows.is_empty() && !has_trace(&rows));
     // A stop flushes the tables, which have no write-ahead log.
-    (1..=3).for_each(|id| site.runtime.block_on(site.cluster.node(id).stop()).unwrap());
+    (1..=3).for_each(|id| site.stop(id));
     for (id, dir) in (1..).zip(&data) {
         assert_eq!([traces(dir), stored(dir, id)].concat(), [""; 0]);
     }

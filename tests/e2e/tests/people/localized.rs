@@ -3,35 +3,33 @@
 use harness::{
     V5,
     build::Connect,
-    client::Client,
     eventually,
-    nodes::{EDGE, Nodes, nodes},
+    site::{EDGE, Site},
     unique,
 };
 use jiff::{SignedDuration, Timestamp};
 
-fn device(nodes: &Nodes, user: &str, option: &str, value: &str) -> String {
+fn device(site: &Site, user: &str, option: &str, value: &str) -> String {
     let id = unique("device");
-    nodes.command(&["terminal", "register", &id, "--alias", user, option, value]);
+    site.ok(&["terminal", "register", &id, "--alias", user, option, value]);
     id
-}
-
-fn connect(nodes: &Nodes, id: &str) -> Client {
-    Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, id)).0
 }
 
 #[test]
 fn connected_and_returning_terminals_get_one_text_each_in_order() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     let user = unique("user");
-    let ids = ["pt_BR", "es-MX", "fi"].map(|language| device(&nodes, &user, "--language", language));
-    let connected = connect(&nodes, &ids[0]);
+    let ids = ["pt_BR", "es-MX", "fi"].map(|language| device(&site, &user, "--language", language));
+    let connected = site.connect(EDGE, &Connect::new(V5, &ids[0]));
     let to = format!("alias:{user}");
     let texts = r#"{"PT-br": {"title": "Oferta"}, "pt": {"title": "Saldos"}, "es": {"title": "Rebajas"}}"#;
-    nodes.command(&["push", "--to", &to, "--title", "Sale", "--texts", texts]);
-    nodes.push(&to, &["--topic", "next"]);
-    let clients = [connected, connect(&nodes, &ids[1]), connect(&nodes, &ids[2])];
+    site.ok(&["push", "--to", &to, "--title", "Sale", "--texts", texts]);
+    site.push(&to, &["--topic", "next"]);
+    let clients = [
+        connected,
+        site.connect(EDGE, &Connect::new(V5, &ids[1])),
+        site.connect(EDGE, &Connect::new(V5, &ids[2])),
+    ];
     for (mut client, title) in clients.into_iter().zip(["Oferta", "Rebajas", "Sale"]) {
         assert_eq!(client.take().text(), format!(r#"{{"title":"{title}"}}"#));
         assert_eq!(client.take().topic, "next");
@@ -40,10 +38,9 @@ fn connected_and_returning_terminals_get_one_text_each_in_order() {
 
 #[test]
 fn one_local_time_is_over_in_the_east_and_still_to_come_in_the_west() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     let user = unique("user");
-    let ids = ["Asia/Tokyo", "UTC", "america/lima"].map(|zone| device(&nodes, &user, "--time-zone", zone));
+    let ids = ["Asia/Tokyo", "UTC", "america/lima"].map(|zone| device(&site, &user, "--time-zone", zone));
     let time = (Timestamp::now() - SignedDuration::from_mins(10)).strftime("%Y-%m-%dT%H:%M").to_string();
     let options = [
         "--topic",
@@ -57,37 +54,28 @@ fn one_local_time_is_over_in_the_east_and_still_to_come_in_the_west() {
         "--texts",
         r#"{"es": "hola"}"#,
     ];
-    let push = nodes.push(&format!("alias:{user}"), &options);
-    let mut client = connect(&nodes, &ids[1]);
+    let push = site.push(&format!("alias:{user}"), &options);
+    let mut client = site.connect(EDGE, &Connect::new(V5, &ids[1]));
     assert_eq!(client.take().topic, "news");
     eventually("each zone has its state", || {
-        ["expired", "delivered", "pending"].into_iter().all(|state| nodes.count(push, state) == 1)
+        ["expired", "delivered", "pending"].into_iter().all(|state| site.count(push, state) == 1)
     });
-    let words = nodes.command(&["explain", &push.to_string(), &ids[2]]);
+    let words = site.ok(&["explain", &push.to_string(), &ids[2]]);
     assert!(words.contains(&format!("{time} in America/Lima; text: default")), "{words}");
 }
 
 #[test]
 fn a_wrong_language_or_time_is_refused_with_what_to_do() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for (option, value, why) in [
         ("--texts", r#"{"not a tag": "x"}"#, "pt-BR"),
         ("--texts", r#"{"es": {"title": "Hola"}}"#, "texts.es"),
         ("--at-local", "9am", "2027-01-02T09:00"),
         ("--at-local", "2020-01-02T09:00", "correct the date"),
     ] {
-        let error = nodes.refused(&[
-            "push",
-            "--to",
-            "alias:nobody",
-            "--topic",
-            "news",
-            "--payload",
-            "x",
-            option,
-            value,
-        ]);
-        assert!(error.contains(why), "{error}");
+        site.refuses(
+            &["push", "--to", "alias:nobody", "--topic", "news", "--payload", "x", option, value],
+            why,
+        );
     }
 }

@@ -2,15 +2,18 @@
 
 use std::fs;
 
-use harness::{client::Client, cluster::find_binary, eventually, released};
+use harness::{client::Client, cluster::find_binary, eventually, released, site::Site};
 use serde_json::{Value, json};
 
-use crate::{backup::site::Site, receiver::Receiver};
+use crate::{
+    backup::operator::{new_site, site_of},
+    receiver::Receiver,
+};
 
 /// Ada has a phone and a tablet, and Bob has a TV.
 pub(super) fn start(control: u64) -> Site {
-    let site = Site::start(control, 0);
-    eventually("the cluster has level 9", || site.run("user set ada --tag name=Ada&\"Co\"").status.success());
+    let site = new_site(control, 0);
+    eventually("the cluster has level 9", || site.succeeds("user set ada --tag name=Ada&\"Co\""));
     for (terminal, user) in [("phone", "ada"), ("tablet", "ada"), ("tv", "bob")] {
         site.ok(&format!("terminal register {terminal} --alias {user}"));
     }
@@ -21,22 +24,13 @@ fn notification(client: &mut Client) -> Value {
     serde_json::from_slice(&client.take().payload).unwrap()
 }
 
-#[track_caller]
-fn assert_refused(site: &Site, line: &str, words: &str) {
-    let output = site.run(line);
-    assert!(
-        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(words),
-        "{line}: {output:?}"
-    );
-}
-
 #[test]
 fn each_terminal_gets_a_template_with_its_own_values_and_in_order() {
     let site = start(1);
-    let [mut phone, mut tv] = ["phone", "tv"].map(|id| site.connect(1, &site.login(id)).0);
+    let [mut phone, mut tv] = ["phone", "tv"].map(|id| site.open(1, &site.login(id).resume()));
     site.ok("push --to all --template --title Hi-{{name|you}} --link https://shop.example/?n={{name|}}");
     site.ok("push --to all --title {{name}}");
-    let mut tablet = site.connect(1, &site.login("tablet")).0;
+    let mut tablet = site.open(1, &site.login("tablet").resume());
     let of_ada = json!({ "title": "Hi-Ada&\"Co\"", "link": "https://shop.example/?n=Ada%26%22Co%22" });
     let of_bob = json!({ "title": "Hi-you", "link": "https://shop.example/?n=" });
     for (client, expected) in [(&mut phone, &of_ada), (&mut tablet, &of_ada), (&mut tv, &of_bob)] {
@@ -45,29 +39,17 @@ fn each_terminal_gets_a_template_with_its_own_values_and_in_order() {
             [expected.clone(), json!({ "title": "{{name}}" })]
         );
     }
-    assert_refused(
-        &site,
-        "push --to all --template --title Hi-{{name}}",
-        "1 of 3 terminals lack the tag \"name\"",
-    );
-    assert_refused(&site, "push --to all --template --title Hi-{{name", "at character 4 of \"title\"");
-    assert_refused(&site, "push --to topic --template --title Hi", "subscribers");
-    assert_refused(
-        &site,
-        "push --to user:eva --wait-for-device --template --title Hi-{{name}}",
-        "without a device",
-    );
+    site.refuses("push --to all --template --title Hi-{{name}}", "1 of 3 terminals lack the tag \"name\"");
+    site.refuses("push --to all --template --title Hi-{{name", "at character 4 of \"title\"");
+    site.refuses("push --to topic --template --title Hi", "subscribers");
+    site.refuses("push --to user:eva --wait-for-device --template --title Hi-{{name}}", "without a device");
     let line =
         "push --to all --template --title Hi --wake --wake-override fcm={\"data\":{\"a\":\"{{name}}\"}}";
-    assert_refused(&site, line, "remove its variables");
-    assert_refused(&site, "push --to user:ada --template --title {{name|}}", "a title would be empty");
-    assert_refused(
-        &site,
-        "push --to user:ada --template --title T --action a={{name|}}",
-        "a title would be empty",
-    );
-    assert_refused(&site, "push --to all --template --title Hi-{{name}} --dry-run", "1 of 3 terminals lack");
-    assert_refused(&site, "push --to all --template --title Hi-{{name --dry-run", "at character 4");
+    site.refuses(line, "remove its variables");
+    site.refuses("push --to user:ada --template --title {{name|}}", "a title would be empty");
+    site.refuses("push --to user:ada --template --title T --action a={{name|}}", "a title would be empty");
+    site.refuses("push --to all --template --title Hi-{{name}} --dry-run", "1 of 3 terminals lack");
+    site.refuses("push --to all --template --title Hi-{{name --dry-run", "at character 4");
     assert_eq!(site.json("push --to user:ada --template --title Hi-{{name}} --dry-run")["audience"], 2);
     site.ok("push --to user:ada --template --title Hi-{{name}}");
 }
@@ -76,8 +58,8 @@ fn each_terminal_gets_a_template_with_its_own_values_and_in_order() {
 fn caps_and_categories_are_shown_and_enforced() {
     let site = start(1);
     site.ok("app update default --categories news,orders --require-category on --caps news=1/1d");
-    assert_refused(&site, "push --to all --title T", "news,orders");
-    assert_refused(&site, "push --to all --title T --category nwes", "has not declared");
+    site.refuses("push --to all --title T", "news,orders");
+    site.refuses("push --to all --title T --category nwes", "has not declared");
     site.ok("push --to user:ada --title T --category news");
     assert_eq!(site.json("push --to all --title T --category news --dry-run")["capped"], 2);
     let push = site.json("push --to all --title T --category news")["push"].as_u64().unwrap();
@@ -93,7 +75,7 @@ fn an_unreached_user_gives_one_item_with_their_variant_language_and_values() {
     site.ok("user set eva --tag name=Eva --language es");
     let variant = |name| json!({ "name": name, "text": { "title": format!("{name} {{{{name|}}}}") }, "texts": { "es": { "title": format!("{name} hola {{{{name|}}}}") } } });
     fs::write(site.dir.join("variants.json"), json!([variant("a"), variant("b")]).to_string()).unwrap();
-    let mut tv = site.connect(1, &site.login("tv")).0;
+    let mut tv = site.open(1, &site.login("tv").resume());
     let line = "push --to user:ada,bob,eva --title T --template --variants variants.json --fallback-after 3s --label campaign=sale";
     let push = site.json(line)["push"].as_u64().unwrap();
     tv.take();
@@ -124,7 +106,7 @@ fn lists_and_funnels_leave_nobody_out() {
     let unfilled = site.run(r#"push --to user:bob --title T --texts {"es":{"title":"{{name}}"}}"#);
     assert!(String::from_utf8_lossy(&unfilled.stderr).contains("sent as written"), "{unfilled:?}");
     site.ok("opt-out add --alias bob");
-    assert_refused(&site, "push --to all --title T --variants []", "variants");
+    site.refuses("push --to all --title T --variants []", "variants");
     let push = site.json(r#"push --to all --title T --variants [{"name":"a"},{"name":"b"}]"#)["push"].take();
     let rows = site.json(&format!("status {push} --by variant"))["rows"].take();
     assert!(
@@ -153,21 +135,16 @@ fn a_reminder_warns_that_pushes_of_its_campaign_are_purged() {
 #[test]
 fn an_older_edge_never_serves_a_cluster_with_templates() {
     let Some(old) = released::all().unwrap().pop() else { return };
-    let mut site = Site::start_of(old, 1, 1);
-    let restart = |site: &mut Site, id| {
-        site.runtime.block_on(site.cluster.node(id).stop()).unwrap();
-        site.cluster.node(id).set_binary(&find_binary().unwrap());
-        site.launch(id);
-        site.wait_ready(id);
-    };
-    restart(&mut site, 1);
-    site.called = Some(1);
-    let (login, line) = (site.login("tv"), "push --to all --template --title Hi-{{name|you}}");
+    let mut site = site_of(old, 1, 1);
+    let new = find_binary().unwrap();
+    site.restart_with(1, &new);
+    site.call(1);
+    let (login, line) = (site.login("tv").resume(), "push --to all --template --title Hi-{{name|you}}");
     eventually("the edge is named", || String::from_utf8_lossy(&site.run(line).stderr).contains("unfilled"));
-    site.runtime.block_on(site.cluster.node(2).stop()).unwrap();
-    eventually("the template is accepted", || site.run(line).status.success());
+    site.stop(2);
+    eventually("the template is accepted", || site.succeeds(line));
     site.launch(2);
     eventually("the edge is refused", || site.log(2).contains("templates unfilled"));
-    restart(&mut site, 2);
-    assert_eq!(notification(&mut site.connect(2, &login).0)["title"], "Hi-you");
+    site.restart_with(2, &new);
+    assert_eq!(notification(&mut site.open(2, &login))["title"], "Hi-you");
 }

@@ -1,18 +1,24 @@
 //! Outbound HTTP through tinyproxy, whose log shows what it was asked to connect to.
 
-use std::{fs, net::SocketAddr};
+use std::{fs, net::SocketAddr, process::Command};
 
 use chaos_tests::phones::set_services;
-use harness::{V5, build::Connect, client::Client, eventually};
+use harness::{
+    V5,
+    build::Connect,
+    client::Client,
+    eventually,
+    process::Process,
+    site::{Site, block_on},
+};
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
 use wake_mocks::{Kind, Mock};
 
-use super::{EDGE, Server, Site, free_address};
+use super::{EDGE, free_address, start};
 use crate::receiver::Receiver;
 
 struct Tinyproxy {
-    _server: Server,
+    _server: Process,
     address: SocketAddr,
     dir: TempDir,
 }
@@ -28,7 +34,7 @@ impl Tinyproxy {
         )
         .unwrap();
         Self {
-            _server: Server::start("tinyproxy", &["-d", "-c", file.to_str().unwrap()], address),
+            _server: Process::serve(Command::new("tinyproxy").args(["-d", "-c"]).arg(file), address),
             address,
             dir,
         }
@@ -45,13 +51,13 @@ impl Tinyproxy {
 fn site_with_wakes(mock: &Mock) -> Site {
     let lines = mock.node_config();
     let wake: Vec<_> = lines.lines().filter(|line| !line.starts_with("allow_networks")).collect();
-    let site = Site::start(|_, config| format!("{config}\n{}\n", wake.join("\n")));
-    Runtime::new().unwrap().block_on(set_services(&site.nodes.steady(), mock, "default")).unwrap();
+    let site = start(|site, id| site.node(id).add_config(&wake.join("\n")).unwrap());
+    block_on(set_services(&site.cluster, mock, "default")).unwrap();
     site
 }
 
 fn is_woken(site: &Site, terminal: &str) -> bool {
-    site.nodes.run(&["wake", "test", terminal]).status.success()
+    site.succeeds(&["wake", "test", terminal])
 }
 
 #[test]
@@ -59,23 +65,20 @@ fn running_nodes_move_webhooks_logins_and_traces_to_the_proxy() {
     let proxy = Tinyproxy::start("");
     // The collector refuses every export, whose body is not JSON.
     let [webhook, hook, keys, collector] = [usize::MAX, usize::MAX, usize::MAX, 0].map(Receiver::new);
-    let site = Site::start(|_, config| format!("{config}\n[traces]\nendpoint = '{}'\n", collector.url));
-    site.text(&format!("cluster settings --egress-proxy http://{}", proxy.address));
+    let site = start(|site, id| site.configure(id, "traces", &format!("endpoint = '{}'", collector.url)));
+    site.ok(&format!("cluster settings --egress-proxy http://{}", proxy.address));
 
-    site.text(&format!("webhook set {}", webhook.url));
-    let (mut tv, _) = Client::open_with(
-        site.nodes.mqtt(EDGE),
-        &Connect::new(V5, "tv").login("default", &site.credential("tv")),
-    );
-    site.nodes.push("terminal:tv", &["--topic", "news", "--payload", "hello"]);
+    site.ok(&format!("webhook set {}", webhook.url));
+    let mut tv = site.connect(EDGE, &site.login("tv"));
+    site.push("terminal:tv", &["--topic", "news", "--payload", "hello"]);
     tv.until("hello");
     eventually("a receipt arrives", || !webhook.state().accepted.is_empty());
     assert!(proxy.was_asked_for(&webhook.url));
 
-    site.text(&format!("login add jwt --jwks {} --audience mqtt", keys.url));
-    site.text(&format!("login add hook {}", hook.url));
+    site.ok(&format!("login add jwt --jwks {} --audience mqtt", keys.url));
+    site.ok(&format!("login add hook {}", hook.url));
     eventually("the edge calls the hook", || {
-        Client::ask(site.nodes.mqtt(EDGE), &Connect::new(V5, "other").login("user", "password"));
+        Client::ask(site.mqtt(EDGE), &Connect::new(V5, "other").login("user", "password"));
         !hook.state().accepted.is_empty()
     });
     for server in [&hook, &keys, &collector] {
@@ -88,11 +91,11 @@ fn wakes_use_the_proxy_and_leave_it_for_an_exception() {
     let (proxy, mock) = (Tinyproxy::start(""), Mock::start());
     let site = site_with_wakes(&mock);
     for (terminal, kind) in [("fcm", Kind::Fcm), ("apns", Kind::Apns)] {
-        site.text(&format!("terminal register {terminal}"));
-        site.text(&format!("terminal address {terminal} --{terminal} {}", mock.device(kind).token()));
+        site.ok(&format!("terminal register {terminal}"));
+        site.ok(&format!("terminal address {terminal} --{terminal} {}", mock.device(kind).token()));
     }
     assert!(is_woken(&site, "apns"));
-    site.text(&format!("cluster settings --egress-proxy http://{}", proxy.address));
+    site.ok(&format!("cluster settings --egress-proxy http://{}", proxy.address));
     eventually("the open connection is replaced", || {
         is_woken(&site, "apns") && proxy.was_asked_for(&mock.apns_url())
     });
@@ -102,7 +105,7 @@ fn wakes_use_the_proxy_and_leave_it_for_an_exception() {
     eventually("the proxy is named", || {
         site.output("wake test apns").contains("the egress proxy cannot be reached")
     });
-    site.text("cluster settings --egress-no-proxy 127.0.0.0/8");
+    site.ok("cluster settings --egress-no-proxy 127.0.0.0/8");
     eventually("the wake goes directly", || is_woken(&site, "apns"));
 }
 
@@ -110,11 +113,11 @@ fn wakes_use_the_proxy_and_leave_it_for_an_exception() {
 fn the_proxy_gets_only_the_checked_address_of_a_terminals_endpoint() {
     let (proxy, mock) = (Tinyproxy::start(""), Mock::start());
     let site = site_with_wakes(&mock);
-    site.text(&format!("cluster settings --egress-proxy http://{}", proxy.address));
+    site.ok(&format!("cluster settings --egress-proxy http://{}", proxy.address));
     let device = mock.device(Kind::WebPush);
     let (by_name, by_address) = (device.endpoint(), device.endpoint().replace("localhost", "127.0.0.1"));
-    site.text("terminal register browser");
-    site.text(&format!(
+    site.ok("terminal register browser");
+    site.ok(&format!(
         "terminal address browser --webpush {}",
         site.file("subscription", &device.subscription())
     ));
@@ -122,13 +125,13 @@ fn the_proxy_gets_only_the_checked_address_of_a_terminals_endpoint() {
     assert!(site.output("wake test browser").contains("not on the public internet"));
     assert!(!proxy.was_asked_for(&by_name) && !proxy.was_asked_for(&by_address) && device.attempts() == 0);
 
-    site.text("cluster settings --wake-allow-networks 127.0.0.1");
+    site.ok("cluster settings --wake-allow-networks 127.0.0.1");
     eventually("the proxy connects to the address", || {
         is_woken(&site, "browser") && proxy.was_asked_for(&by_address)
     });
     assert!(!proxy.was_asked_for(&by_name));
 
-    site.text("cluster settings --egress-proxy-resolves localhost");
+    site.ok("cluster settings --egress-proxy-resolves localhost");
     eventually("the proxy resolves a listed name", || {
         is_woken(&site, "browser") && proxy.was_asked_for(&by_name)
     });
@@ -139,13 +142,17 @@ fn doctor_names_the_proxy_until_its_credentials_are_corrected() {
     let (proxy, webhook) = (Tinyproxy::start("BasicAuth carillon right-password"), Receiver::new(usize::MAX));
     let file = proxy.dir.path().join("credentials");
     fs::write(&file, "carillon:wrong-password\n").unwrap();
-    let site = Site::start(|_, config| {
-        format!("{config}\n[egress]\nproxy = 'http://{}'\ncredentials_file = {file:?}\n", proxy.address)
+    let site = start(|site, id| {
+        site.configure(
+            id,
+            "egress",
+            &format!("proxy = 'http://{}'\ncredentials_file = {file:?}", proxy.address),
+        )
     });
-    site.text(&format!("webhook set {}", webhook.url));
-    site.text("terminal register tv");
-    let push = site.nodes.push("terminal:tv", &["--topic", "news", "--payload", "hello"]);
-    site.text(&format!("cancel {push}"));
+    site.ok(&format!("webhook set {}", webhook.url));
+    site.ok("terminal register tv");
+    let push = site.push("terminal:tv", &["--topic", "news", "--payload", "hello"]);
+    site.ok(&format!("cancel {push}"));
     eventually("doctor names the proxy", || {
         site.output("doctor").contains("the egress proxy responded with 40")
     });
@@ -154,6 +161,6 @@ fn doctor_names_the_proxy_until_its_credentials_are_corrected() {
     assert!(!report.contains("repair the receiver") && webhook.state().accepted.is_empty(), "{report}");
 
     fs::write(&file, "carillon:right-password\n").unwrap();
-    site.nodes.steady().nodes[0].hang_up().unwrap();
+    site.node(1).hang_up().unwrap();
     eventually("the receipt arrives", || !webhook.state().accepted.is_empty());
 }

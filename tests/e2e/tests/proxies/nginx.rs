@@ -1,29 +1,31 @@
 //! Every HTTP surface behind nginx, with the manual's configuration and otherwise nginx's defaults.
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader},
-    net::SocketAddr,
-    process::{Command, Stdio},
-};
+use std::{fs, net::SocketAddr, process::Command};
 
 use cluster_grpc::admin::{PushRequest, pushes_client::PushesClient};
-use harness::{V5, back_end::expression, build::Connect, client::Client, eventually, websocket::WebSocket};
+use harness::{
+    V5,
+    back_end::expression,
+    build::Connect,
+    client::Client,
+    eventually,
+    process::Process,
+    site::{Site, block_on},
+    websocket::WebSocket,
+};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 use tonic::{
-    Request,
     codegen::tokio_stream,
     transport::{Certificate, ClientTlsConfig, Endpoint},
 };
 
-use super::{EDGE, Server, Site, curl, free_address, response, status, with};
+use super::{EDGE, curl, free_address, response, start, status};
 
 const ORIGIN: &str = "https://shop.example";
 
 /// nginx in front of the edge. It connects from 127.0.0.2.
 struct Front {
-    _nginx: Server,
+    _nginx: Process,
     site: Site,
     /// WebSocket and the inbox, with and without TLS.
     terminals: [SocketAddr; 2],
@@ -34,12 +36,12 @@ struct Front {
 impl Front {
     fn start() -> Self {
         let (terminals, api) = ([free_address(), free_address()], free_address());
-        let site = Site::start(|_, config| {
-            let config = with(&config, "cluster", &format!("advertise_ws = 'wss://{}'", terminals[0]));
-            with(&config, "mqtt", "trusted_proxies = ['127.0.0.2']")
+        let site = start(|site, id| {
+            site.configure(id, "cluster", &format!("advertise_ws = 'wss://{}'", terminals[0]));
+            site.configure(id, "mqtt", "trusted_proxies = ['127.0.0.2']");
         });
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        let ports = site.nodes.steady().nodes[EDGE as usize - 1].ports;
+        let ports = site.node(EDGE).ports;
         let page = fs::read_to_string("../../docs/operate/proxies.md").unwrap();
         let listings: String =
             page.split("```nginx\n").skip(1).filter_map(|it| it.split("```").next()).collect();
@@ -61,12 +63,11 @@ impl Front {
              http {{ access_log off; proxy_bind 127.0.0.2; {}\n{servers} }}",
             paths.concat()
         );
-        let _nginx = Server::start("nginx", &["-e", "stderr", "-c", &site.file("nginx.conf", &config)], api);
+        let _nginx = Process::serve(
+            Command::new("nginx").args(["-e", "stderr", "-c", &site.file("nginx.conf", &config)]),
+            api,
+        );
         Self { _nginx, site, terminals, api, certificate }
-    }
-
-    fn token(&self) -> String {
-        self.site.nodes.steady().admin_token.trim().to_owned()
     }
 
     fn curl(&self, address: SocketAddr, path: &str, token: &str) -> Command {
@@ -82,7 +83,7 @@ impl Front {
     }
 
     fn call(&self, path: &str) -> Command {
-        self.curl(self.api, path, &self.token())
+        self.curl(self.api, path, self.site.token())
     }
 }
 
@@ -106,7 +107,7 @@ fn the_api_the_console_and_the_metrics_work_with_a_plain_proxy_pass() {
         let got = response(front.call(path).args(["-H", &format!("Origin: https://{}", front.api)]));
         assert!(status(&got) == "200" && got.contains(expected), "{path}: {got}");
     }
-    front.site.text("terminal register a/b");
+    front.site.ok("terminal register a/b");
     assert_eq!(body(&response(&mut front.call("/v1/terminals/a%2Fb")))["id"], "a/b");
     assert!(response(&mut front.call("/v1/terminals/none")).contains("TERMINAL_NOT_FOUND"));
 
@@ -115,8 +116,8 @@ fn the_api_the_console_and_the_metrics_work_with_a_plain_proxy_pass() {
     // None of these streams ends, so a line arrives only if nginx does not buffer it.
     let watch = format!("/v1/pushes/{}:watch", push.as_str().unwrap());
     for path in [&watch, "/v1/receipts", "/v1/events", "/v1/trace?terminal=a%2Fb"] {
-        let mut stream = Server(front.call(path).arg("--no-buffer").stdout(Stdio::piped()).spawn().unwrap());
-        let line = BufReader::new(stream.0.stdout.take().unwrap()).lines().next().expect(path).unwrap();
+        let (_curl, lines) = Process::with_lines(front.call(path).arg("--no-buffer"));
+        let line = lines.recv().expect(path);
         assert!(serde_json::from_str::<Value>(&line).unwrap().get("error").is_none(), "{path}: {line}");
     }
 }
@@ -124,7 +125,7 @@ fn the_api_the_console_and_the_metrics_work_with_a_plain_proxy_pass() {
 #[test]
 fn a_grpc_stream_of_several_megabytes_passes_grpc_pass() {
     let front = Front::start();
-    front.site.text("terminal register tv");
+    front.site.ok("terminal register tv");
     let push = |number| PushRequest {
         audience: Some(expression("terminal:tv")),
         topic: "news".to_owned(),
@@ -133,11 +134,10 @@ fn a_grpc_stream_of_several_megabytes_passes_grpc_pass() {
         idempotency_key: format!("key-{number}"),
         ..Default::default()
     };
-    let mut request = Request::new(tokio_stream::iter((0..30).map(push).collect::<Vec<_>>()));
-    request.metadata_mut().insert("authorization", format!("Bearer {}", front.token()).parse().unwrap());
+    let request = front.site.grpc_request(tokio_stream::iter((0..30).map(push).collect::<Vec<_>>()));
     let tls =
         ClientTlsConfig::new().ca_certificate(Certificate::from_pem(fs::read(&front.certificate).unwrap()));
-    Runtime::new().unwrap().block_on(async {
+    block_on(async {
         let endpoint =
             Endpoint::from_shared(format!("https://{}", front.api)).unwrap().tls_config(tls).unwrap();
         let mut client = PushesClient::new(endpoint.connect().await.unwrap());
@@ -155,7 +155,7 @@ fn a_grpc_stream_of_several_megabytes_passes_grpc_pass() {
 fn a_terminal_uses_the_websocket_and_the_inbox_under_its_own_address() {
     let front = Front::start();
     let site = &front.site;
-    site.text(&format!("wake origins {ORIGIN}"));
+    site.ok(&format!("wake origins {ORIGIN}"));
     let credential = site.credential("phone");
     let inbox = |path: &str, token: &str, arguments: &[&str]| {
         let mut curl = front.curl(front.terminals[0], path, token);
@@ -167,7 +167,7 @@ fn a_terminal_uses_the_websocket_and_the_inbox_under_its_own_address() {
     let secret =
         body(&inbox("/inbox/address", &credential, &["-X", "PUT", "--json", &address]))["secret"].take();
     let secret = secret.as_str().unwrap();
-    let push = site.nodes.push("terminal:phone", &["--topic", "news", "--payload", "first"]).to_string();
+    let push = site.push("terminal:phone", &["--topic", "news", "--payload", "first"]).to_string();
     let fetched = inbox("/inbox", secret, &[]);
     assert!(fetched.contains(&format!("access-control-allow-origin: {ORIGIN}")), "{fetched}");
     assert_eq!(body(&fetched)["pushes"].as_array().unwrap().len(), 1);
@@ -177,7 +177,7 @@ fn a_terminal_uses_the_websocket_and_the_inbox_under_its_own_address() {
     let (_, socket) = WebSocket::ask(front.terminals[1], "/mqtt", "mqtt\r\nX-Forwarded-For: 192.0.2.66");
     let mut client = Client::over(Box::new(socket.unwrap()), V5);
     assert_eq!(client.login(&Connect::new(V5, "phone").login("default", &credential)).reason, 0);
-    site.nodes.push("terminal:phone", &["--topic", "news", "--payload", "second"]);
+    site.push("terminal:phone", &["--topic", "news", "--payload", "second"]);
     client.until("second");
-    eventually("the address is recorded", || site.text("terminal get phone").contains("127.0.0.1:0"));
+    eventually("the address is recorded", || site.ok("terminal get phone").contains("127.0.0.1:0"));
 }

@@ -13,23 +13,20 @@ use harness::{
 };
 use serde_json::json;
 
-use super::{CONTROL, EDGE, Site, curl, free_address, response, status, with};
+use super::{CONTROL, EDGE, curl, free_address, response, start, status};
 
 #[test]
 fn limits_and_records_have_the_address_that_a_trusted_proxy_names() {
-    let site = Site::start(|node, config| {
+    let site = start(|site, node| {
         let trusted = if node == EDGE { "trusted_proxies = ['127.0.0.1']" } else { "" };
-        with(&config, "mqtt", &format!("connections_per_address = 1\n{trusted}"))
+        site.configure(node, "mqtt", &format!("connections_per_address = 1\n{trusted}"))
     });
     let ask = |node, header: &str| {
-        WebSocket::ask(site.nodes.ws(node), "/mqtt", &format!("mqtt\r\nX-Forwarded-For: {header}"))
+        WebSocket::ask(site.ws(node), "/mqtt", &format!("mqtt\r\nX-Forwarded-For: {header}"))
     };
     let connect = |node, terminal: &str, header: &str| {
         let mut client = Client::over(Box::new(ask(node, header).1.unwrap()), V5);
-        assert_eq!(
-            client.login(&Connect::new(V5, terminal).login("default", &site.credential(terminal))).reason,
-            0
-        );
+        assert_eq!(client.login(&site.login(terminal)).reason, 0);
         client
     };
     let _clients = [
@@ -41,7 +38,7 @@ fn limits_and_records_have_the_address_that_a_trusted_proxy_names() {
     for (terminal, address) in
         [("first", "192.0.2.1:0"), ("second", "192.0.2.2:0"), ("untrusted", "127.0.0.1:")]
     {
-        eventually(address, || site.text(&format!("terminal get {terminal}")).contains(address));
+        eventually(address, || site.ok(&format!("terminal get {terminal}")).contains(address));
     }
     for header in ["192.0.2.1", "127.0.0.1, 192.0.2.2", "127.0.0.9"] {
         assert_eq!(status(&ask(EDGE, header).0), "429", "{header}");
@@ -50,7 +47,7 @@ fn limits_and_records_have_the_address_that_a_trusted_proxy_names() {
     let cookie = "c".repeat(11_000);
     assert_eq!(status(&ask(EDGE, &format!("192.0.2.1\r\nCookie: {cookie}")).0), "431");
     let inbox = |from: &str| {
-        let url = format!("http://{}/inbox", site.nodes.ws(EDGE));
+        let url = format!("http://{}/inbox", site.ws(EDGE));
         response(curl().args(["-H", &format!("X-Forwarded-For: {from}"), &url]))
     };
     assert_eq!([status(&inbox("192.0.2.1")), status(&inbox("192.0.2.4"))], ["429", "401"]);
@@ -58,18 +55,18 @@ fn limits_and_records_have_the_address_that_a_trusted_proxy_names() {
 
 #[test]
 fn credentials_and_redirects_name_the_tls_proxy() {
-    let site = Site::start(|node, config| {
-        with(&config, "cluster", &format!("advertise_ws = 'wss://push-{node}.example'"))
+    let site = start(|site, node| {
+        site.configure(node, "cluster", &format!("advertise_ws = 'wss://push-{node}.example'"))
     });
     let credential = site.json("terminal credential tv");
     let listeners = credential["listeners"].as_array().unwrap();
     let websockets: Vec<_> = listeners.iter().filter(|url| url.as_str().unwrap().starts_with("ws")).collect();
     assert_eq!(json!(websockets), json!(["wss://push-1.example:443/mqtt", "wss://push-2.example:443/mqtt"]));
 
-    let mut client = Client::over(Box::new(WebSocket::open(site.nodes.ws(EDGE))), V5);
+    let mut client = Client::over(Box::new(WebSocket::open(site.ws(EDGE))), V5);
     let connect = Connect::new(V5, "tv").login("default", credential["token"].as_str().unwrap());
     assert_eq!(client.login(&connect).reason, 0);
-    site.text("cluster drain 2");
+    site.ok("cluster drain 2");
     let Some(Packet::Disconnect(end)) = client.next(Instant::now() + Duration::from_secs(60)) else {
         panic!("no DISCONNECT")
     };
@@ -78,10 +75,11 @@ fn credentials_and_redirects_name_the_tls_proxy() {
 
 #[test]
 fn an_idle_websocket_through_a_proxy_is_pinged() {
-    let site =
-        Site::start(|_, config| with(&config, "mqtt", "trusted_proxies = ['127.0.0.1']\nproxy_ping = '1s'"));
-    let mut socket = WebSocket::open(site.nodes.ws(EDGE));
-    socket.send(&Connect::new(V5, "tv").login("default", &site.credential("tv")).bytes()).unwrap();
+    let site = start(|site, node| {
+        site.configure(node, "mqtt", "trusted_proxies = ['127.0.0.1']\nproxy_ping = '1s'")
+    });
+    let mut socket = WebSocket::open(site.ws(EDGE));
+    socket.send(&site.login("tv").bytes()).unwrap();
     eventually("two pings arrive", || {
         // Fails when its time is up.
         let _ = socket.receive(&mut Vec::new(), Instant::now() + Duration::from_millis(100));
@@ -92,23 +90,23 @@ fn an_idle_websocket_through_a_proxy_is_pinged() {
 #[test]
 fn doctor_warns_of_wake_services_until_the_inbox_has_a_trusted_certificate() {
     let listener = format!("wss_address = '{}'", free_address());
-    let site = Site::start(|node, config| with(&config, "mqtt", if node == EDGE { &listener } else { "" }));
+    let mut site =
+        start(|site, node| site.configure(node, "mqtt", if node == EDGE { &listener } else { "" }));
     let warns = || site.output("doctor").contains("inbox-certificate");
     assert!(!warns());
-    site.text("wake set webpush --subject mailto:ops@shop.example");
+    site.ok("wake set webpush --subject mailto:ops@shop.example");
     assert!(warns());
 
-    let file = site.nodes.steady().nodes[1].dir().join("carillon.toml");
-    let config = std::fs::read_to_string(&file).unwrap();
     let own = rcgen::generate_simple_self_signed(["push.example".to_owned()]).unwrap();
     let pem = site.file("public.pem", &(own.cert.pem() + &own.signing_key.serialize_pem()));
-    let certificate = with(&config, "mqtt", &format!("tls_cert = '{pem}'\ntls_key = '{pem}'"));
-    for changed in [certificate, with(&config, "cluster", "advertise_ws = 'wss://push.example'")] {
-        std::fs::write(&file, changed).unwrap();
-        let mut alone = site.nodes.alone();
-        alone.kill(EDGE);
-        alone.heal();
-        drop(alone);
+    let certificate = format!("tls_cert = '{pem}'\ntls_key = '{pem}'");
+    for (section, lines) in
+        [("mqtt", certificate.as_str()), ("cluster", "advertise_ws = 'wss://push.example'")]
+    {
+        site.configure(EDGE, section, lines);
+        site.kill(EDGE);
+        site.heal();
+        site.edit_config(EDGE, lines, "");
         let report = site.output("doctor");
         assert!(!report.contains("inbox-certificate") && !report.contains("unreachable"), "{report}");
     }

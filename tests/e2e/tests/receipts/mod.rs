@@ -9,8 +9,6 @@ mod webhook;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env, fs,
-    path::PathBuf,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
@@ -25,13 +23,12 @@ use cluster_grpc::admin::{
 };
 use harness::{
     back_end::{BackEnd, Device, LIMIT, pages, push_to, until},
-    cluster::{Cluster, Listeners, Node},
+    cluster::Node,
+    site::Site,
 };
 use roaring::RoaringBitmap;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, Streaming};
-
-const ANONYMOUS: Listeners = Listeners { anonymous: true, websocket: false };
 
 /// Idempotency keys that were used.
 static KEYS: AtomicU64 = AtomicU64::new(0);
@@ -40,7 +37,7 @@ type Id = String;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn receipts_over_the_loss_of_the_leader_are_how_every_push_stands() {
-    let mut world = World::start("leader", 3, "").await;
+    let mut world = World::start(3, "");
     world.register(90).await;
     let _online: Vec<_> = (0..12).map(|n| world.connect(n)).collect();
     let follower = Follower::start(&world, true);
@@ -53,7 +50,7 @@ async fn receipts_over_the_loss_of_the_leader_are_how_every_push_stands() {
         if n == 2 {
             let leader = world.back_end.leader().await.unwrap();
             println!("kill node {leader}, the leader");
-            world.cluster.node(leader).kill().await.unwrap();
+            world.site.kill(leader);
         }
     }
     let cancelled = world.push("all", 600_000, 1).await;
@@ -81,13 +78,13 @@ async fn receipts_over_the_loss_of_the_leader_are_how_every_push_stands() {
     assert!(follower.broken() > 0, "the stream did not notice the loss of the leader");
     // Everything is told at most twice, by cursors that lead on.
     assert!(follower.most_often() <= 2, "a delta came {} times", follower.most_often());
-    world.stop().await;
+    world.site.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cursor_too_old_is_told_how_every_push_stands_and_then_what_happens() {
     let settings = "[receipts]\nretention = \"1s\"\n";
-    let world = World::start("old", 1, settings).await;
+    let world = World::start(1, settings);
     world.register(80).await;
     let first = world.receipts(ReceiptsRequest { until_now: true, ..Default::default() }).await.unwrap();
     assert_eq!((first.len(), first[0].began_at), (1, 0), "nothing happened yet: {first:?}");
@@ -135,12 +132,12 @@ async fn a_cursor_too_old_is_told_how_every_push_stands_and_then_what_happens() 
         after = message.deltas.iter().any(|d| d.push == new && d.state == "dropped").then_some(message);
     }
     assert!(!after.unwrap().coalesced);
-    world.stop().await;
+    world.site.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cursor_that_is_none_is_refused_and_says_what_to_do() {
-    let world = World::start("bad", 1, "").await;
+    let world = World::start(1, "");
     world.register(1).await;
     let create = CreateAppRequest { name: "shop".into(), ..Default::default() };
     let created = world
@@ -163,7 +160,7 @@ async fn a_cursor_that_is_none_is_refused_and_says_what_to_do() {
     assert!(refused(&format!("{good}00")).await.contains("not a valid cursor"));
     assert!(refused(&shop).await.contains("another app"));
     // Of another cluster, which has come further.
-    let other = World::start("further", 1, "").await;
+    let other = World::start(1, "");
     other.register(1).await;
     for _ in 0..40 {
         other.push("all", 600_000, 0).await;
@@ -172,14 +169,14 @@ async fn a_cursor_that_is_none_is_refused_and_says_what_to_do() {
     assert!(refused(&further.last().unwrap().cursor).await.contains("has not reached"));
     let both = ReceiptsRequest { cursor: good, from_now: true, ..Default::default() };
     assert_eq!(world.receipts(both).await.unwrap_err().code(), Code::InvalidArgument);
-    other.stop().await;
-    world.stop().await;
+    other.site.finish();
+    world.site.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settled_pushes_go_after_their_retention_and_whoever_asks_is_told_so() {
     let settings = "[push]\nretention = \"1s\"\n\n[receipts]\nretention = \"1s\"\n";
-    let world = World::start("retention", 1, settings).await;
+    let world = World::start(1, settings);
     world.register(2).await;
     let begin = world.receipts(ReceiptsRequest { until_now: true, ..Default::default() }).await.unwrap();
     let begin = begin[0].cursor.clone();
@@ -210,7 +207,7 @@ async fn settled_pushes_go_after_their_retention_and_whoever_asks_is_told_so() {
         let told: Vec<_> = told.iter().map(|delta| (delta.push, delta.state.as_str())).collect();
         assert_eq!(told, [(stays, "accepted"), (settled, "purged")]);
     }
-    world.stop().await;
+    world.site.finish();
 }
 
 fn now_ms() -> u64 {
@@ -219,8 +216,7 @@ fn now_ms() -> u64 {
 
 /// A cluster, and calls to it.
 struct World {
-    cluster: Cluster,
-    dir: PathBuf,
+    site: Site,
     back_end: Arc<BackEnd>,
     short: Mutex<BTreeSet<u64>>,
 }
@@ -234,12 +230,9 @@ fn number(id: &str) -> u32 {
 }
 
 impl World {
-    async fn start(name: &str, control: u64, settings: &str) -> Self {
-        let dir = env::temp_dir().join(format!("carillon-receipts-{name}-{}", std::process::id()));
-        println!("nodes in {}", dir.display());
-        let cluster = Cluster::start_tuned(&dir, control, 0, ANONYMOUS, settings).await.unwrap();
-        let back_end = Arc::new(BackEnd::new(&cluster).unwrap());
-        Self { cluster, dir, back_end, short: Mutex::default() }
+    fn start(control: u64, settings: &str) -> Self {
+        let site = Site::with(control, 0).anonymous().settings(settings).start();
+        Self { back_end: Arc::new(site.back_end()), site, short: Mutex::default() }
     }
 
     async fn register(&self, count: u32) {
@@ -258,7 +251,7 @@ impl World {
 
     /// A terminal that acknowledges what it gets.
     fn connect(&self, n: u32) -> Device {
-        let mut ports: Vec<_> = self.cluster.nodes.iter().map(|node| node.ports.mqtt).collect();
+        let mut ports: Vec<_> = self.site.cluster.nodes.iter().map(|node| node.ports.mqtt).collect();
         let first = n as usize % ports.len();
         ports.rotate_left(first);
         Device::start(id(n), ports, None)
@@ -305,12 +298,6 @@ impl World {
             pages(PushesClient::new(channel).receipts(request).await?).await
         });
         stream.await
-    }
-
-    async fn stop(self) {
-        assert_eq!(self.cluster.panics().unwrap(), Vec::<String>::new());
-        self.cluster.stop().await.unwrap();
-        fs::remove_dir_all(self.dir).unwrap();
     }
 }
 

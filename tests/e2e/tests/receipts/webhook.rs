@@ -1,22 +1,22 @@
 //! Tests webhooks against a receiver that verifies signatures and fails now and then.
 
-use std::{collections::HashSet, convert::Infallible, net::SocketAddr};
+use std::collections::HashSet;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty};
-use hyper::{Request as HttpRequest, Response as HttpResponse, body::Incoming, service::service_fn};
-use tokio::net::TcpListener;
+use harness::{
+    http::{Request, Response},
+    mock_server::MockServer,
+};
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_loss_of_the_leader() {
     let settings = "[webhook]\nretry_min = \"50ms\"\nretry_max = \"400ms\"\n";
-    let mut world = World::start("webhook", 3, settings).await;
+    let mut world = World::start(3, settings);
     world.register(70).await;
     let _online: Vec<_> = (0..8).map(|n| world.connect(n)).collect();
-    let receiver = Receiver::start().await;
+    let receiver = Receiver::start();
     let set = |url: String| SetWebhookRequest { url, expand: true, ..Default::default() };
     let refused = world.set_webhook(set("http://192.0.2.1/hook".into())).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
@@ -34,7 +34,7 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
             until("some were posted", async || receiver.taken() > 0).await;
             let leader = world.back_end.leader().await.unwrap();
             println!("kill node {leader}, the leader");
-            world.cluster.node(leader).kill().await.unwrap();
+            world.site.kill(leader);
         }
     }
     for push in &pushes {
@@ -63,11 +63,11 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
     let last = *pushes.last().unwrap();
     until("what was missed is posted", async || receiver.posted(last) == world.stands(last).await).await;
     remove_webhook(&world).await;
-    for node in &world.cluster.nodes {
-        let log = fs::read_to_string(node.log_path()).unwrap();
+    for node in &world.site.cluster.nodes {
+        let log = node.log().unwrap();
         assert!(!log.contains(&secret["whsec_".len()..]), "node {} logged the secret", node.id);
     }
-    world.stop().await;
+    world.site.finish();
 }
 
 /// The receiver has all receipts of a push, which the eight terminals that are online have answered.
@@ -91,9 +91,9 @@ async fn remove_webhook(world: &World) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_webhook_gets_the_states_it_wants_as_sets_and_is_left_alone_for_as_long_as_it_says() {
     let settings = "[webhook]\nretry_min = \"50ms\"\nretry_max = \"100ms\"\n";
-    let world = World::start("sets", 1, settings).await;
+    let world = World::start(1, settings);
     world.register(6).await;
-    let receiver = Receiver::start().await;
+    let receiver = Receiver::start();
     let states = ["delivered", "dropped"].map(str::to_owned);
     let request = SetWebhookRequest { url: receiver.url(), states: states.into(), ..Default::default() };
     receiver.expect(&world.set_webhook(request.clone()).await.unwrap());
@@ -127,7 +127,7 @@ async fn a_webhook_gets_the_states_it_wants_as_sets_and_is_left_alone_for_as_lon
         .await;
     }
     receiver.answer(204);
-    let node = &world.cluster.nodes[0];
+    let node = &world.site.cluster.nodes[0];
     until("the level is reached", async || node.metric("carillon_level").await.unwrap() >= 7.0).await;
     let secret = world.set_webhook(SetWebhookRequest { new_secret: true, ..request }).await.unwrap();
     until("all is taken with the old secret", async || world.webhook().await.unwrap().lag_ms == 0).await;
@@ -136,7 +136,7 @@ async fn a_webhook_gets_the_states_it_wants_as_sets_and_is_left_alone_for_as_lon
     world.push("terminal:tv-5", 600_000, 0).await;
     until("all is taken with the new one", async || world.webhook().await.unwrap().lag_ms == 0).await;
     assert!(world.webhook().await.unwrap().old_secret_until_ms > now_ms());
-    world.stop().await;
+    world.site.finish();
 }
 
 impl World {
@@ -150,8 +150,9 @@ impl World {
 
     async fn the_former_leader_tells_nothing_of_its_webhook(&self) {
         let leader = self.back_end.leader().await.unwrap();
-        let node =
-            |is_wanted: &dyn Fn(&Node) -> bool| self.cluster.nodes.iter().find(|n| is_wanted(n)).unwrap();
+        let node = |is_wanted: &dyn Fn(&Node) -> bool| {
+            self.site.cluster.nodes.iter().find(|n| is_wanted(n)).unwrap()
+        };
         let (former, next) = (node(&|n| n.id == leader), node(&|n| n.id != leader && n.is_running()));
         let gauges = ["failures", "lag_ms"].map(|name| format!("carillon_webhook_{name}{{app=\"1\"}}"));
         for gauge in &gauges {
@@ -177,9 +178,8 @@ impl World {
 
 /// An HTTP server that takes posts, and fails every third try.
 struct Receiver {
-    address: SocketAddr,
+    server: MockServer,
     posts: Arc<Mutex<Posts>>,
-    _task: Task,
 }
 
 #[derive(Default)]
@@ -200,28 +200,22 @@ struct Posts {
 }
 
 impl Receiver {
-    async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+    fn start() -> Self {
         let posts = Arc::new(Mutex::new(Posts { answer: 503, ..Posts::default() }));
         let shared = posts.clone();
-        let task = tokio::spawn(async move {
-            loop {
-                let (stream, _) = listener.accept().await.unwrap();
-                let posts = shared.clone();
-                tokio::spawn(async move {
-                    let service = service_fn(move |request| answer(posts.clone(), request));
-                    let io = hyper_util::rt::TokioIo::new(stream);
-                    // A connection that breaks is the client's affair.
-                    let _ = hyper::server::conn::http1::Builder::new().serve_connection(io, service).await;
-                });
-            }
+        let server = MockServer::start(move |post| {
+            let mut posts = shared.lock().unwrap();
+            let response = Response::new(posts.take(post));
+            posts
+                .later
+                .into_iter()
+                .fold(response, |response, seconds| response.with_header("retry-after", seconds))
         });
-        Self { address, posts, _task: Task(task) }
+        Self { server, posts }
     }
 
     fn url(&self) -> String {
-        format!("http://{}/hook?a=b", self.address)
+        format!("http://{}/hook?a=b", self.server.address)
     }
 
     /// Verifies with this from now on, and takes posts.
@@ -258,24 +252,9 @@ impl Receiver {
     }
 }
 
-async fn answer(
-    posts: Arc<Mutex<Posts>>,
-    request: HttpRequest<Incoming>,
-) -> Result<HttpResponse<Empty<Bytes>>, Infallible> {
-    let (parts, body) = request.into_parts();
-    let body = body.collect().await.unwrap().to_bytes();
-    let header = |name: &str| parts.headers[name].to_str().unwrap().to_owned();
-    let mut posts = posts.lock().unwrap();
-    let response = HttpResponse::builder().status(posts.take(&header, &body));
-    let response = match posts.later {
-        Some(seconds) => response.header("retry-after", seconds),
-        None => response,
-    };
-    Ok(response.body(Empty::new()).unwrap())
-}
-
 impl Posts {
-    fn take(&mut self, header: &dyn Fn(&str) -> String, body: &[u8]) -> u16 {
+    fn take(&mut self, post: &Request) -> u16 {
+        let (header, body) = (|name| post.header(name).unwrap(), &post.body[..]);
         self.tries += 1;
         if self.answer != 0 && self.answer != 204 {
             return self.answer;

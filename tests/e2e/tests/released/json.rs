@@ -1,20 +1,9 @@
 //! Compares `carillon … --json` and HTTP/JSON with the release: the names and types of all response fields, and exit
 //! statuses.
 
-use std::{
-    fs,
-    io::{Read as _, Write as _},
-    net::{TcpListener, TcpStream},
-    process::Command,
-};
+use std::{net::TcpListener, process::Command};
 
-use harness::{
-    V5,
-    build::Connect,
-    client::Client,
-    eventually,
-    server::{Server, scratch},
-};
+use harness::{V5, build::Connect, eventually, http::Request, site::Site};
 use recorded::kept;
 
 use crate::released::{members, told::Transcript};
@@ -23,13 +12,12 @@ use crate::released::{members, told::Transcript};
 fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     let mut told = Transcript::default();
     // The recorded commands name pushes by id.
-    let server = &Server::start();
-    let run = |arguments: &[&str]| server.run(arguments);
-    let dir = scratch("json");
+    let site = Site::start_dev(&[]);
+    let run = |arguments: &[&str]| site.run(arguments);
     for (name, file) in [("pushes", "pushes.jsonl"), ("terminals", "terminals.txt"), ("ids", "ids.txt")] {
         told.place(name, kept::path(file).display());
     }
-    told.place("credentials", dir.join("credentials").display());
+    told.place("credentials", site.dir.join("credentials").display());
     let date = Command::new("date").args(["-u", "-d", "tomorrow", "+%FT%TZ"]).output().expect("date");
     told.place("tomorrow", String::from_utf8_lossy(&date.stdout).trim());
     // Somebody who takes connections and never says a word.
@@ -49,12 +37,12 @@ fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     ] {
         told.command(line, run);
     }
-    let (mut tv, _) = Client::open_with(server.mqtt, &Connect::new(V5, "tv-1").lasting());
+    let mut tv = site.connect(1, &Connect::new(V5, "tv-1").lasting());
     tv.subscribe("news/+", 1);
     told.command("push --to terminal:tv-1 --topic news --payload hi", run);
     tv.take();
     eventually("the connection is recorded", || {
-        server.command(&["terminal", "get", "tv-1", "--json"]).contains(r#""last_connection":{"#)
+        site.ok("terminal get tv-1 --json").contains(r#""last_connection":{"#)
     });
     for line in AFTER_A_DELIVERY {
         told.command(line, run);
@@ -67,10 +55,15 @@ fn every_released_answer_for_programs_has_its_fields_and_its_status() {
         ("GET", "/v1/pushes/1", ""),
         ("GET", "/v1/pushes/1000000", ""),
     ] {
-        call(&mut told, server, method, path, body);
+        let response = site.request(1, Request::new(&format!("{method} {path}")).with_body(body));
+        told.answer(
+            format!("{method} {path} {body}").trim(),
+            &response.status().to_string(),
+            &response.text(),
+        );
     }
     members::ask(&mut told);
-    fs::remove_dir_all(dir).expect("remove");
+
     told.facts.retain(|fact| !depends_on_timing(fact));
     kept::compare("json.txt", &told.facts);
 }
@@ -128,19 +121,3 @@ const AFTER_A_DELIVERY: &[&str] = &[
     "push --batch {ids}",
     "push --to all --topic news --api {silent} --timeout 1s",
 ];
-
-/// A call over HTTP. With 1.0, the answer ends with the connection.
-fn call(told: &mut Transcript, server: &Server, method: &str, path: &str, body: &str) {
-    let (token, len) = (server.token(), body.len());
-    let mut stream = TcpStream::connect(server.api).expect("connect");
-    write!(
-        stream,
-        "{method} {path} HTTP/1.0\r\nauthorization: Bearer {token}\r\ncontent-length: {len}\r\n\r\n{body}"
-    )
-    .expect("write");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    let (head, json) = answer.split_once("\r\n\r\n").expect("a head");
-    let status = head.split_whitespace().nth(1).expect("a status");
-    told.answer(format!("{method} {path} {body}").trim(), status, json);
-}

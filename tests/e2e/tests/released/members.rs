@@ -1,20 +1,21 @@
 //! Sets up a cluster, starting with its certificates, and records the responses of the commands that concern its members.
 
-use std::{fs, process::Command, time::Duration};
+use std::{process::Command, time::Duration};
 
 use harness::{
     cluster::{Listeners, Node, find_binary},
-    server::scratch,
+    site::block_on,
 };
-use tokio::runtime::Runtime;
 
 use crate::released::told::Transcript;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) fn ask(told: &mut Transcript) {
-    let (binary, dir) = (find_binary().expect("the product"), scratch("members"));
-    let mut nodes = [1, 2].map(|id| Node::new(id, true, &binary, &dir).expect("a node"));
+    let (binary, temporary) =
+        (find_binary().expect("the product"), tempfile::tempdir().expect("a directory"));
+    let dir = temporary.path();
+    let mut nodes = [1, 2].map(|id| Node::new(id, true, &binary, dir).expect("a node"));
     let certs = dir.join("certs");
     told.place("certs", certs.display());
     for node in &nodes {
@@ -40,8 +41,7 @@ pub(crate) fn ask(told: &mut Transcript) {
     ] {
         told.command(line, run);
     }
-    let runtime = Runtime::new().expect("a runtime");
-    runtime.block_on(async {
+    block_on(async {
         for node in &mut nodes {
             node.write_config(&certs, &[], &[], Listeners::default()).expect("a config");
             node.start().expect("start");
@@ -63,6 +63,4 @@ pub(crate) fn ask(told: &mut Transcript) {
     ] {
         told.command(line, run);
     }
-    drop(nodes);
-    fs::remove_dir_all(dir).expect("remove");
 }

@@ -3,14 +3,9 @@
 //! Dashboards and alerts depend on names, types, labels and label values. A series that appears only after some event is
 //! looked for as a string literal in the source code instead.
 
-use std::{
-    fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    path::Path,
-};
+use std::{fs, path::Path};
 
-use harness::{eventually, server::server};
+use harness::{eventually, site::dev};
 use recorded::kept::{self, Facts};
 
 #[test]
@@ -123,11 +118,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn page() -> String {
-    let mut stream = TcpStream::connect(server().http).expect("connect");
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("write");
-    let mut page = String::new();
-    stream.read_to_string(&mut page).expect("a page");
-    page
+    dev().page(1, "/metrics")
 }
 
 /// Appends the source files under `dir`, except the catalog: it is the source of the page, so it proves nothing.

@@ -6,43 +6,42 @@ use std::{
     net::{TcpListener, UdpSocket},
 };
 
-use harness::cluster::{Node, READY_LIMIT, wait_until};
+use harness::{back_end::until, cluster::Node};
 
-use super::{Invitation, Site, json, start};
+use super::{Invitation, Machines, json, start};
 
 #[tokio::test]
 async fn a_token_that_is_wrong_expired_revoked_used_up_or_for_edges_is_refused() {
-    let site = Site::new();
-    let (first, revoked) = site.first_node().await;
-    let machine = site.machine(2);
+    let machines = Machines::new();
+    let (first, revoked) = machines.first_node().await;
+    let machine = machines.machine(2);
     let expired = Invitation::create(&first, "--ttl 1s").await;
 
     let truncated = &revoked.token()[..revoked.token().len() - 1];
     assert_refused(&machine, &["join", revoked.address(), truncated], &["token", "copy"]).await;
     json(&first, &format!("join-token revoke {}", revoked.token())).await;
     assert_refused(&machine, &revoked.join(), &["revoked", "join-token create"]).await;
-    let has_expired = async || Ok(json(&first, "join-token list").await["tokens"][0].is_null().then_some(()));
-    wait_until("the token expires", READY_LIMIT, has_expired).await.unwrap();
+    until("the token expires", async || json(&first, "join-token list").await["tokens"][0].is_null()).await;
     assert_refused(&machine, &expired.join(), &["expired", "join-token create"]).await;
 
     assert_refused(&machine, &Invitation::create(&first, "--edge").await.join(), &["--edge"]).await;
     let used = Invitation::create(&first, "").await;
-    site.machine(3).install(&used.join()).await.unwrap();
+    machines.machine(3).install(&used.join()).await.unwrap();
     assert_refused(&machine, &used.join(), &["used", "join-token create"]).await;
 }
 
 #[tokio::test]
 async fn a_wrong_cluster_a_member_a_taken_port_or_a_wrong_clock_does_not_use_the_token() {
-    let site = Site::new();
-    let (first, invitation) = site.first_node().await;
-    let mut machine = site.machine(2);
+    let machines = Machines::new();
+    let (first, invitation) = machines.first_node().await;
+    let mut machine = machines.machine(2);
 
-    let foreign = Invitation(site.machine(3).install(&["setup"]).await.unwrap());
+    let foreign = Invitation(machines.machine(3).install(&["setup"]).await.unwrap());
     assert_refused(&machine, &["join", invitation.address(), foreign.token()], &["another cluster"]).await;
 
     for command in [&["setup"][..], &invitation.join()] {
         assert_refused(&first, command, &["already a member", "cluster remove 1"]).await;
-        let (tcp, udp) = (site.machine(4), site.machine(5));
+        let (tcp, udp) = (machines.machine(4), machines.machine(5));
         let _taken = TcpListener::bind(tcp.at(tcp.ports.ws)).unwrap();
         assert_refused(&tcp, command, &[&format!("TCP port {} is in use", tcp.ports.ws), "--base-port"])
             .await;
@@ -61,8 +60,8 @@ async fn a_wrong_cluster_a_member_a_taken_port_or_a_wrong_clock_does_not_use_the
 
 #[tokio::test]
 async fn a_cluster_that_was_set_up_with_a_clock_far_ahead_works_once_the_clock_is_corrected() {
-    let site = Site::new();
-    let [mut first, mut second] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut first, mut second] = [1, 2].map(|number| machines.machine(number));
     first.shift_clock(400 * 86_400).unwrap();
     let invitation = Invitation(first.install(&["setup"]).await.unwrap());
     start(&mut first).await;

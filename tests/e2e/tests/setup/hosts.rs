@@ -2,15 +2,15 @@
 
 use std::fs;
 
-use harness::cluster::{Node, READY_LIMIT, wait_until};
+use harness::{back_end::until, cluster::Node};
 use tokio::process::Command;
 
-use super::{Invitation, Site, finding, json, start, wait_for_finding};
+use super::{Invitation, Machines, finding, json, start, wait_for_finding};
 
 #[tokio::test]
 async fn doctor_finds_a_host_that_the_certificate_lacks_and_one_command_replaces_the_names() {
-    let site = Site::new();
-    let [mut first, mut edge] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut first, mut edge] = [1, 2].map(|number| machines.machine(number));
     edge.control = false;
     let hosts = ["--host", "127.0.0.1", "--host", "old.carillon.test"];
     let invitation = Invitation(first.install(&[&["setup"][..], &hosts].concat()).await.unwrap());
@@ -26,8 +26,7 @@ async fn doctor_finds_a_host_that_the_certificate_lacks_and_one_command_replaces
     let change = async |node: &Node| {
         assert!(is_served(node, "old.carillon.test").await);
         json(&first, &format!("cluster hosts {} New.Carillon.test 2001:DB8:0::1", node.id)).await;
-        let is_renewed = async || Ok(is_served(node, "new.carillon.test").await.then_some(()));
-        wait_until("the node serves the new name", READY_LIMIT, is_renewed).await.unwrap();
+        until("the node serves the new name", async || is_served(node, "new.carillon.test").await).await;
         assert!(!is_served(node, "old.carillon.test").await);
     };
     tokio::join!(change(&first), change(&edge));

@@ -4,7 +4,7 @@ use std::{fs::File, process::Stdio};
 
 use harness::cluster::Node;
 
-use super::{Invitation, Site, json, start};
+use super::{Invitation, Machines, json, start};
 
 /// Files in the order in which they appear.
 const SETUP_STEPS: [&str; 6] =
@@ -14,8 +14,8 @@ const JOIN_STEPS: [&str; 5] =
 
 #[tokio::test]
 async fn repeated_commands_finish_and_use_the_token_once() {
-    let site = Site::new();
-    let [mut first, mut second] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut first, mut second] = [1, 2].map(|number| machines.machine(number));
     interrupt(&first, &["setup"], &SETUP_STEPS).await;
     first.install(&["setup"]).await.unwrap();
     start(&mut first).await;
@@ -29,12 +29,12 @@ async fn repeated_commands_finish_and_use_the_token_once() {
 
 #[tokio::test]
 async fn a_setup_that_could_not_print_its_result_finishes_while_its_node_runs() {
-    let site = Site::new();
-    let mut first = site.machine(1);
+    let machines = Machines::new();
+    let mut first = machines.machine(1);
     interrupt(&first, &["setup"], &["carillon.toml"]).await;
     start(&mut first).await;
     let invitation = Invitation(first.install(&["setup"]).await.unwrap());
-    site.machine(2).install(&invitation.join()).await.unwrap();
+    machines.machine(2).install(&invitation.join()).await.unwrap();
 }
 
 async fn interrupt(machine: &Node, arguments: &[&str], steps: &[&str]) {

@@ -1,12 +1,12 @@
 //! Tests what the commands say about a certificate that renews itself, and about a node without an issuer.
 
-use super::{Invitation, Site, start};
+use super::{Invitation, Machines, start};
 
 #[tokio::test]
 async fn config_check_accepts_an_expired_certificate_unless_its_ca_has_expired_too() {
     const DAY_S: i64 = 86_400;
-    let site = Site::new();
-    let mut node = site.machine(1);
+    let machines = Machines::new();
+    let mut node = machines.machine(1);
     let created = node.install(&["setup"]).await.unwrap();
     for (days, is_valid) in [(100, true), (4_000, false)] {
         node.shift_clock(days * DAY_S).unwrap();
@@ -19,13 +19,13 @@ async fn config_check_accepts_an_expired_certificate_unless_its_ca_has_expired_t
 
 #[tokio::test]
 async fn a_join_through_the_fifth_issuer_warns_that_the_node_has_none() {
-    let site = Site::new();
-    let (first, invitation) = site.first_node().await;
+    let machines = Machines::new();
+    let (first, invitation) = machines.first_node().await;
     let mut nodes = vec![first];
     let newest =
         |nodes: &[harness::cluster::Node]| nodes.last().map(|it| it.at(it.ports.api).to_string()).unwrap();
     for number in 2..=5 {
-        let mut node = site.machine(number);
+        let mut node = machines.machine(number);
         let joined = node.install(&["join", &newest(&nodes), invitation.token()]).await.unwrap();
         assert_eq!(joined["has_issuer"], true);
         start(&mut node).await;
@@ -33,7 +33,7 @@ async fn a_join_through_the_fifth_issuer_warns_that_the_node_has_none() {
     }
     let invitation = Invitation::create(&nodes[0], "").await;
     let output =
-        site.machine(6).installer(&["join", &newest(&nodes), invitation.token()]).output().await.unwrap();
+        machines.machine(6).installer(&["join", &newest(&nodes), invitation.token()]).output().await.unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains("carillon certs issuer"), "{output:?}");
 }

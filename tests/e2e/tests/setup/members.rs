@@ -1,22 +1,22 @@
 //! Machines that join through a follower, wait for the leader, or are removed.
 
+use harness::back_end::until;
 use harness::cluster::{READY_LIMIT, wait_until};
 
-use super::{Invitation, Site, json, printed, start};
+use super::{Invitation, Machines, json, printed, start};
 
 #[tokio::test]
 async fn an_edge_joins_through_a_follower_and_loses_its_link_when_it_is_removed() {
-    let site = Site::new();
-    let (first, invitation) = site.first_node().await;
-    let [mut follower, mut edge] = [2, 3].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let (first, invitation) = machines.first_node().await;
+    let [mut follower, mut edge] = [2, 3].map(|number| machines.machine(number));
     let joined = follower.install(&invitation.join()).await.unwrap();
     let address = joined["api"].as_str().unwrap();
     start(&mut follower).await;
-    let knows_follower =
-        async || Ok(printed(first.cli(&["context", "show"])).await.contains(address).then_some(()));
-    wait_until("the unused context of the first machine has the second", READY_LIMIT, knows_follower)
-        .await
-        .unwrap();
+    until("the unused context of the first machine has the second", async || {
+        printed(first.cli(&["context", "show"])).await.contains(address)
+    })
+    .await;
 
     edge.control = false;
     json(&follower, &format!("join-token revoke {}", invitation.0["token_id"].as_str().unwrap())).await;
@@ -37,9 +37,9 @@ async fn an_edge_joins_through_a_follower_and_loses_its_link_when_it_is_removed(
 
 #[tokio::test]
 async fn a_joined_node_that_waits_for_its_leader_bootstraps_no_second_cluster() {
-    let site = Site::new();
-    let (mut first, invitation) = site.first_node().await;
-    let mut second = site.machine(2);
+    let machines = Machines::new();
+    let (mut first, invitation) = machines.first_node().await;
+    let mut second = machines.machine(2);
     let joined = second.install(&invitation.join()).await.unwrap();
     first.kill().await.unwrap();
     second.start().unwrap();
@@ -54,9 +54,9 @@ async fn a_joined_node_that_waits_for_its_leader_bootstraps_no_second_cluster() 
 
 #[tokio::test]
 async fn a_leader_without_renewal_creates_tokens_for_a_node_that_serves_joins() {
-    let site = Site::new();
-    let (mut first, invitation) = site.first_node().await;
-    let mut second = site.machine(2);
+    let machines = Machines::new();
+    let (mut first, invitation) = machines.first_node().await;
+    let mut second = machines.machine(2);
     let joined = second.install(&invitation.join()).await.unwrap();
     first.kill().await.unwrap();
     first.remove_config("renew = true").unwrap();
@@ -65,13 +65,13 @@ async fn a_leader_without_renewal_creates_tokens_for_a_node_that_serves_joins() 
 
     let invitation = Invitation::create(&first, "").await;
     assert_eq!(joined["api"], invitation.address());
-    site.machine(3).install(&invitation.join()).await.unwrap();
+    machines.machine(3).install(&invitation.join()).await.unwrap();
 }
 
 #[tokio::test]
 async fn only_a_successful_start_of_dev_unsets_the_current_context() {
-    let site = Site::new();
-    let machine = site.machine(1);
+    let machines = Machines::new();
+    let machine = machines.machine(1);
     json(&machine, &format!("context add production --api {} --no-check", machine.at(machine.ports.api)))
         .await;
     assert_eq!(json(&machine, "context list").await["current"], "production");
@@ -88,7 +88,6 @@ async fn only_a_successful_start_of_dev_unsets_the_current_context() {
     assert_eq!(json(&machine, "context list").await["current"], "production");
     drop(taken);
     let mut dev = dev.spawn().unwrap();
-    let is_unset = async || Ok(json(&machine, "context list").await["current"].is_null().then_some(()));
-    wait_until("no context is current", READY_LIMIT, is_unset).await.unwrap();
+    until("no context is current", async || json(&machine, "context list").await["current"].is_null()).await;
     dev.kill().await.unwrap();
 }

@@ -15,18 +15,19 @@ mod s3;
 mod settings;
 mod three_machines;
 
+use harness::back_end::until;
 use harness::cluster::{Node, READY_LIMIT, find_binary, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
 
 /// The directories of a test's machines.
-struct Site(TempDir);
+struct Machines(TempDir);
 
 /// The address and token of a printed join command.
 struct Invitation(Value);
 
-impl Site {
+impl Machines {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -90,4 +91,23 @@ async fn printed(mut command: Command) -> String {
     let output = command.output().await.unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns all output of a command, whatever its exit status.
+async fn output(node: &Node, line: &str) -> String {
+    let output = node.cli(&line.split_whitespace().collect::<Vec<_>>()).output().await.unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+async fn wait_for_voters(node: &Node, count: usize) {
+    let voters =
+        async || json(node, "cluster status").await.to_string().matches(r#""member":"voter""#).count();
+    until(&format!("{count} voters"), async || voters().await == count).await;
+}
+
+async fn wait_for_level(node: &Node) {
+    until("the cluster has level 9", async || {
+        json(node, "cluster status").await["level"].as_u64() >= Some(9)
+    })
+    .await;
 }

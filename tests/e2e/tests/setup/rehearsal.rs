@@ -3,11 +3,11 @@
 use harness::cluster::{Node, READY_LIMIT};
 use serde_json::Value;
 
-use super::{Site, json, printed, start};
+use super::{Machines, json, printed, start};
 
 /// Returns a running cluster, and the `restore` command for a rehearsal of it.
-async fn production(site: &Site) -> (Node, String) {
-    let (node, _) = site.first_node().await;
+async fn production(machines: &Machines) -> (Node, String) {
+    let (node, _) = machines.first_node().await;
     let backup = node.dir().join("backup");
     json(&node, &format!("backup --unencrypted --out {}", backup.display())).await;
     (node, format!("restore --rehearsal --from {}", backup.display()))
@@ -24,10 +24,10 @@ async fn install(node: &Node, arguments: &[&str], operator: &Node) -> String {
 
 #[tokio::test]
 async fn a_rehearsal_of_two_nodes_leaves_the_context_of_production_as_it_was() {
-    let site = Site::new();
-    let (operator, restore) = production(&site).await;
+    let machines = Machines::new();
+    let (operator, restore) = production(&machines).await;
     let before = json(&operator, "context show").await;
-    let [mut first, mut second] = [2, 3].map(|number| site.machine(number));
+    let [mut first, mut second] = [2, 3].map(|number| machines.machine(number));
     let context = install(&first, &["setup", "--for-restore"], &operator).await;
     // Without a configuration, the restore records the addresses of production's node.
     json(&operator, &format!("{restore} --data-dir {}", first.data_dir().display())).await;
@@ -46,10 +46,10 @@ async fn a_rehearsal_of_two_nodes_leaves_the_context_of_production_as_it_was() {
 
 #[tokio::test]
 async fn a_rehearsal_with_an_issuer_of_production_is_neither_restored_nor_started() {
-    let site = Site::new();
-    let (operator, restore) = production(&site).await;
+    let machines = Machines::new();
+    let (operator, restore) = production(&machines).await;
     let before = json(&operator, "context show").await;
-    let (mut copy, ca) = (site.machine(2), operator.dir().join("ca"));
+    let (mut copy, ca) = (machines.machine(2), operator.dir().join("ca"));
     install(&copy, &["setup", "--for-restore", "--ca-dir", ca.to_str().unwrap()], &operator).await;
     assert_eq!(json(&operator, "context show").await, before);
 
@@ -63,8 +63,8 @@ async fn a_rehearsal_with_an_issuer_of_production_is_neither_restored_nor_starte
 
 #[tokio::test]
 async fn doctor_does_not_ask_a_rehearsal_for_the_files_of_production() {
-    let site = Site::new();
-    let [mut operator, mut copy] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut operator, mut copy] = [1, 2].map(|number| machines.machine(number));
     operator.install(&["setup"]).await.unwrap();
     let (key_file, backup) = (operator.dir().join("wake.key"), operator.dir().join("backup"));
     std::fs::write(&key_file, "0123456789abcdef".repeat(4)).unwrap();

@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use harness::cluster::{Node, READY_LIMIT, wait_until};
+use harness::{back_end::until, cluster::Node};
 
-use super::{Invitation, Site, json, printed, start};
+use super::{Invitation, Machines, json, printed, start};
 
 #[tokio::test]
 async fn a_backup_is_restored_onto_new_machines_with_the_old_ca_or_a_new_one() {
-    let site = Site::new();
-    let (mut lost, _) = site.first_node().await;
+    let machines = Machines::new();
+    let (mut lost, _) = machines.first_node().await;
     let (backup, ca) = (lost.dir().join("backup"), lost.dir().join("ca"));
     json(&lost, "app create shop").await;
     json(&lost, &format!("backup --unencrypted --out {}", backup.display())).await;
@@ -17,7 +17,7 @@ async fn a_backup_is_restored_onto_new_machines_with_the_old_ca_or_a_new_one() {
 
     let root = |node: &Node| fs::read(node.dir().join("ca.pem")).unwrap();
     for (numbers, keeps_ca) in [([2, 3], true), ([4, 5], false)] {
-        let [mut first, mut second] = numbers.map(|number| site.machine(number));
+        let [mut first, mut second] = numbers.map(|number| machines.machine(number));
         let mut setup = vec!["setup", "--for-restore"];
         if keeps_ca {
             setup.extend(["--ca-dir", ca.to_str().unwrap()]);
@@ -37,9 +37,9 @@ async fn a_backup_is_restored_onto_new_machines_with_the_old_ca_or_a_new_one() {
 
 #[tokio::test]
 async fn the_edges_of_a_backup_are_reported_until_they_are_linked_again_or_removed() {
-    let site = Site::new();
-    let (mut lost, invitation) = site.first_node().await;
-    let [mut edge, mut gone, mut first] = [2, 3, 4].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let (mut lost, invitation) = machines.first_node().await;
+    let [mut edge, mut gone, mut first] = [2, 3, 4].map(|number| machines.machine(number));
     for node in [&mut edge, &mut gone] {
         node.control = false;
         node.install(&invitation.join()).await.unwrap();
@@ -66,6 +66,5 @@ async fn the_edges_of_a_backup_are_reported_until_they_are_linked_again_or_remov
     fs::write(config, text).unwrap();
     edge.restart().await.unwrap();
     json(&first, "cluster remove 3").await;
-    let is_whole = async || Ok(json(&first, "cluster status").await["restored"].is_null().then_some(()));
-    wait_until("no edge is missing", READY_LIMIT, is_whole).await.unwrap();
+    until("no edge is missing", async || json(&first, "cluster status").await["restored"].is_null()).await;
 }

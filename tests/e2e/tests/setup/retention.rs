@@ -1,18 +1,19 @@
 //! A machine that joins with the default configuration keeps history for as long as the cluster does.
 
+use harness::back_end::until;
 use harness::{
     cluster::{Node, READY_LIMIT, find_binary, wait_until},
     released,
 };
 
-use super::{Invitation, Site, json, start};
+use super::{Invitation, Machines, json, start};
 
 const TEN_DAYS_S: i64 = 10 * 86_400;
 
 #[tokio::test]
 async fn a_joined_replacement_keeps_the_history_that_the_first_machine_kept() {
-    let site = Site::new();
-    let [mut first, mut second] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut first, mut second] = [1, 2].map(|number| machines.machine(number));
     first.install(&["setup"]).await.unwrap();
     first.add_config("[push]\nretention = \"90d\"").unwrap();
     start(&mut first).await;
@@ -44,8 +45,8 @@ async fn a_joined_replacement_keeps_the_history_that_the_first_machine_kept() {
 #[tokio::test]
 async fn an_upgraded_leader_keeps_the_history_that_an_older_node_is_configured_to_keep() {
     let Some(program) = released::all().unwrap().into_iter().nth(2) else { return };
-    let site = Site::new();
-    let [mut first, mut second] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut first, mut second] = [1, 2].map(|number| machines.machine(number));
     first.set_binary(&program);
     first.install(&["setup"]).await.unwrap();
     first.add_config("[push]\nretention = \"90d\"").unwrap();
@@ -70,13 +71,7 @@ async fn an_upgraded_leader_keeps_the_history_that_an_older_node_is_configured_t
     start(&mut first).await;
     let retention =
         async || json(&second, "cluster settings").await["settings"]["push.retention"]["value"].take();
-    wait_until(
-        "the cluster adopts 90d",
-        READY_LIMIT,
-        async || Ok((retention().await == "90d").then_some(())),
-    )
-    .await
-    .unwrap();
+    until("the cluster adopts 90d", async || retention().await == "90d").await;
     json(&second, &format!("status {old}")).await;
 }
 
@@ -90,7 +85,5 @@ async fn wait_for_periodic_tasks(node: &Node) {
     // The expiry of this push shows that the new leader has run its periodic tasks.
     json(node, "terminal register tv").await;
     let brief = json(node, "push --to all --topic news --payload brief --ttl 1s").await["push"].to_string();
-    let has_expired =
-        async || Ok((json(node, &format!("status {brief}")).await["expired"] == 1).then_some(()));
-    wait_until("a push expires", READY_LIMIT, has_expired).await.unwrap();
+    until("a push expires", async || json(node, &format!("status {brief}")).await["expired"] == 1).await;
 }

@@ -5,13 +5,13 @@ use std::{fs, path::Path};
 use harness::cluster::{Node, READY_LIMIT, wait_until};
 use tokio::process::Command;
 
-use super::{Invitation, Site, json, start};
+use super::{Invitation, Machines, json, start};
 
 #[tokio::test]
 async fn a_removed_first_node_serves_nobody_and_its_keys_are_useless_under_a_new_ca() {
-    let site = Site::new();
-    let (mut first, invitation) = site.first_node().await;
-    let [mut second, mut edge, mut late] = [2, 3, 4].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let (mut first, invitation) = machines.first_node().await;
+    let [mut second, mut edge, mut late] = [2, 3, 4].map(|number| machines.machine(number));
     edge.control = false;
     for node in [&mut second, &mut edge] {
         node.install(&invitation.join()).await.unwrap();
@@ -36,7 +36,7 @@ async fn a_removed_first_node_serves_nobody_and_its_keys_are_useless_under_a_new
     with_old_keys.args(["--timeout", "5s", "--cert"]).arg(first.certs().join("operator.pem"));
     with_old_keys.arg("--key").arg(first.certs().join("operator.key"));
     assert!(with_old_keys.output().await.unwrap().status.success());
-    rotate(&site.0.path().join("new-ca"), &mut second, &mut edge).await;
+    rotate(&machines.0.path().join("new-ca"), &mut second, &mut edge).await;
     assert!(!with_old_keys.output().await.unwrap().status.success());
 
     late.install(&Invitation::create(&second, "").await.join()).await.unwrap();

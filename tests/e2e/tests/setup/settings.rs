@@ -1,5 +1,7 @@
 //! Gives every cluster setting another value than its default, and finds each in effect on every later machine.
 
+use super::{wait_for_level, wait_for_voters};
+use harness::back_end::until;
 use std::{collections::BTreeMap, fs, net::SocketAddrV4};
 
 use cluster_grpc::admin::{ReportRequest, this_node_client::ThisNodeClient};
@@ -18,7 +20,7 @@ use tonic::{
     transport::{Certificate, ClientTlsConfig, Endpoint},
 };
 
-use super::{Invitation, Site, json, printed, start};
+use super::{Invitation, Machines, json, printed, start};
 
 /// Each key with its value as TOML. `{ca}` is a file of CAs, `{dir}` a directory, and `{unused}` a closed port.
 const IN_0_3_0: &[(&str, &str)] = &[
@@ -97,25 +99,25 @@ const FIELDS: [(&str, &str, &str); 6] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_setting_of_the_command_survives_joins_a_replacement_and_a_restore() {
-    let site = Site::new();
-    let table = Table::new(&site, &[IN_0_3_0, LATER].concat());
-    let (first, _) = site.first_node().await;
-    wait_for_level_9(&first).await;
+    let machines = Machines::new();
+    let table = Table::new(&machines, &[IN_0_3_0, LATER].concat());
+    let (first, _) = machines.first_node().await;
+    wait_for_level(&first).await;
     set_fields(&first).await;
     let defaults = json(&first, "cluster settings").await["settings"].take();
     let changed = json(&first, &format!("cluster settings {}", table.options())).await["settings"].take();
     for (key, default) in defaults.as_object().unwrap() {
         assert_ne!(changed[key]["value"], default["value"], "give {key} another value in this test");
     }
-    join_replace_and_restore(&site, first, &table).await;
+    join_replace_and_restore(&machines, first, &table).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_setting_in_a_file_of_0_3_0_survives_the_upgrade_and_the_loss_of_that_file() {
     let Some(old) = released::all().unwrap().into_iter().nth(2) else { return };
-    let site = Site::new();
-    let table = Table::new(&site, IN_0_3_0);
-    let mut first = site.machine(1);
+    let machines = Machines::new();
+    let table = Table::new(&machines, IN_0_3_0);
+    let mut first = machines.machine(1);
     first.set_binary(&old);
     first.install(&["setup"]).await.unwrap();
     table.add_to_file(&first);
@@ -129,13 +131,13 @@ async fn every_setting_in_a_file_of_0_3_0_survives_the_upgrade_and_the_loss_of_t
         Ok(table.values.keys().all(|key| settings[key]["source"] == "adopted").then_some(()))
     };
     wait_until("the cluster adopts the file's values", READY_LIMIT, has_adopted).await.unwrap();
-    join_replace_and_restore(&site, first, &table).await;
+    join_replace_and_restore(&machines, first, &table).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_copies_or_names_the_settings_of_the_node_and_a_file_overrides_the_cluster() {
-    let site = Site::new();
-    let mut first = site.machine(1);
+    let machines = Machines::new();
+    let mut first = machines.machine(1);
     let invitation = Invitation(first.install(&["setup"]).await.unwrap());
     let key_file = first.dir().join("wake.key");
     fs::write(&key_file, "0123456789abcdef".repeat(4)).unwrap();
@@ -143,13 +145,12 @@ async fn a_join_copies_or_names_the_settings_of_the_node_and_a_file_overrides_th
         format!("[push]\nretention = '30d'\n[raft]\nlog_keep = 200000\n[wake]\nkey_file = {key_file:?}");
     first.add_config(&own).unwrap();
     start(&mut first).await;
-    let has_adopted = async || {
-        Ok((json(&first, "cluster settings").await["settings"]["push.retention"]["value"] == "30d")
-            .then_some(()))
-    };
-    wait_until("the cluster adopts the file's value", READY_LIMIT, has_adopted).await.unwrap();
+    until("the cluster adopts the file's value", async || {
+        json(&first, "cluster settings").await["settings"]["push.retention"]["value"] == "30d"
+    })
+    .await;
 
-    let mut second = site.machine(2);
+    let mut second = machines.machine(2);
     let joined = second.install(&[&invitation.join()[..], &["--no-start"]].concat()).await.unwrap();
     assert_eq!(joined["settings"]["copied"], serde_json::json!(["raft.log_keep = 200000"]));
     assert_eq!(joined["settings"]["missing"], serde_json::json!(["wake.key_file"]));
@@ -170,9 +171,9 @@ async fn a_join_copies_or_names_the_settings_of_the_node_and_a_file_overrides_th
 }
 
 /// `first` is the only node, and the only machine that was ever told the values.
-async fn join_replace_and_restore(site: &Site, mut first: Node, table: &Table) {
+async fn join_replace_and_restore(machines: &Machines, mut first: Node, table: &Table) {
     let invitation = Invitation::create(&first, "--uses 3").await;
-    let mut nodes = [2, 3, 4].map(|number| site.machine(number));
+    let mut nodes = [2, 3, 4].map(|number| machines.machine(number));
     nodes[2].control = false;
     for node in &mut nodes {
         node.install(&invitation.join()).await.unwrap();
@@ -184,15 +185,10 @@ async fn join_replace_and_restore(site: &Site, mut first: Node, table: &Table) {
         checker.check(node, &first).await;
     }
 
-    let has_voters = async || {
-        let status = json(&first, "cluster status").await;
-        Ok((status["nodes"].as_array().unwrap().iter().filter(|node| node["member"] == "voter").count() == 3)
-            .then_some(()))
-    };
-    wait_until("three nodes vote", READY_LIMIT, has_voters).await.unwrap();
+    wait_for_voters(&first, 3).await;
     first.stop().await.unwrap();
     json(&nodes[0], "cluster remove 1").await;
-    let mut replacement = site.machine(5);
+    let mut replacement = machines.machine(5);
     replacement.install(&Invitation::create(&nodes[0], "").await.join()).await.unwrap();
     start(&mut replacement).await;
     checker.check(&replacement, &replacement).await;
@@ -202,7 +198,7 @@ async fn join_replace_and_restore(site: &Site, mut first: Node, table: &Table) {
     for node in nodes.iter_mut().chain([&mut replacement]) {
         node.kill().await.unwrap();
     }
-    let mut restored = site.machine(6);
+    let mut restored = machines.machine(6);
     let created = restored.install(&["setup", "--for-restore"]).await.unwrap();
     let restore =
         format!("restore --from {} --config {}", backup.display(), created["config"].as_str().unwrap());
@@ -215,12 +211,6 @@ async fn set_fields(node: &Node) {
     json(node, &format!("cluster settings {}", FIELDS.map(|(option, ..)| option).join(" "))).await;
 }
 
-async fn wait_for_level_9(node: &Node) {
-    let has_level =
-        async || Ok((json(node, "cluster status").await["level"].as_u64() >= Some(9)).then_some(()));
-    wait_until("the cluster has level 9", READY_LIMIT, has_level).await.unwrap();
-}
-
 /// The values of one test.
 struct Table {
     values: BTreeMap<&'static str, String>,
@@ -228,12 +218,12 @@ struct Table {
 }
 
 impl Table {
-    fn new(site: &Site, rows: &[(&'static str, &str)]) -> Self {
-        let devices = Devices::create(site.0.path()).unwrap();
+    fn new(machines: &Machines, rows: &[(&'static str, &str)]) -> Self {
+        let devices = Devices::create(machines.0.path()).unwrap();
         let unused = Node::address(Ports::allocate().unwrap().http);
         let filled = |value: &str| {
             let value = value.replace("{ca}", devices.ca.to_str().unwrap()).replace("{unused}", &unused);
-            value.replace("{dir}", site.0.path().to_str().unwrap())
+            value.replace("{dir}", machines.0.path().to_str().unwrap())
         };
         Self { values: rows.iter().map(|(key, value)| (*key, filled(value))).collect(), devices }
     }

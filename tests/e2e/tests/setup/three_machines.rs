@@ -1,17 +1,18 @@
 //! What a cluster from three commands can do.
 
+use super::wait_for_voters;
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use harness::cluster::{Node, READY_LIMIT, wait_until};
 use tokio::process::Command;
 
-use super::{Invitation, Site, json, printed, start};
+use super::{Invitation, Machines, json, printed, start};
 
 #[tokio::test]
 async fn the_cluster_renews_certificates_and_admits_machines_after_losing_the_first_one() {
-    let site = Site::new();
-    let (mut first, invitation) = site.first_node().await;
-    let [mut second, mut third, mut edge] = [2, 3, 4].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let (mut first, invitation) = machines.first_node().await;
+    let [mut second, mut third, mut edge] = [2, 3, 4].map(|number| machines.machine(number));
     edge.control = false;
     for (node, voters) in [(&mut edge, 1), (&mut second, 1), (&mut third, 3)] {
         node.install(&invitation.join()).await.unwrap();
@@ -43,8 +44,8 @@ async fn the_cluster_renews_certificates_and_admits_machines_after_losing_the_fi
 
 #[tokio::test]
 async fn a_new_cluster_has_strict_apps_private_keys_and_protected_metrics() {
-    let site = Site::new();
-    let (node, _) = site.first_node().await;
+    let machines = Machines::new();
+    let (node, _) = machines.first_node().await;
     for command in ["app get default", "app create shop"] {
         let app = json(&node, command).await;
         assert_eq!([&app["alias_change"], &app["unknown_ids"]], ["logout", "refuse"]);
@@ -60,15 +61,6 @@ async fn a_new_cluster_has_strict_apps_private_keys_and_protected_metrics() {
     }
     assert!(!node.page("/metrics").await.unwrap().contains("carillon_"));
     printed(node.cli(&["health", "--config", node.dir().join("carillon.toml").to_str().unwrap()])).await;
-}
-
-async fn wait_for_voters(node: &Node, count: usize) {
-    let has_voters = async || {
-        let status = json(node, "cluster status").await;
-        let voters = status["nodes"].as_array().unwrap().iter().filter(|node| node["member"] == "voter");
-        Ok((voters.count() == count).then_some(()))
-    };
-    wait_until(&format!("{count} voters"), READY_LIMIT, has_voters).await.unwrap();
 }
 
 async fn wait_for_renewal(node: &Node) {

@@ -2,19 +2,17 @@
 
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::Stdio,
     time::{Duration, SystemTime},
 };
 
 use harness::{
-    cluster::{Cluster, Listeners, Setup},
     eventually,
-    nodes::Nodes,
-    server::scratch,
+    process::Process,
+    site::{Site, assert_refused, printed},
 };
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, SanType};
-use tokio::runtime::Runtime;
 
 use super::*;
 
@@ -36,128 +34,100 @@ pub(super) fn sign(dir: &Path, name: &str, lasts: Duration) -> (String, String) 
     (params.signed_by(&key, &issuer).unwrap().pem(), key.serialize_pem())
 }
 
-/// The edge lets terminals in by their certificates.
-struct Site {
-    nodes: Nodes,
-    certs: PathBuf,
+/// Starts a control node, and an edge that admits terminals by their certificates.
+fn start() -> Site {
+    let mut site = Site::with(1, 1).prepare();
+    let (address, ca) = (site.ws(2), site.dir.join("certs/ca.pem"));
+    let tls =
+        format!("tls_address = \"{address}\"\ntls_client_ca = {ca:?}\ntls_client_identity = \"common-name\"");
+    site.configure(2, "mqtt", &tls);
+    site.begin();
+    site
 }
 
-impl Site {
-    fn new() -> Self {
-        let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("certificates")));
-        let setup = Setup {
-            binary: find_binary().unwrap(),
-            control: 1,
-            edges: 1,
-            listeners: Listeners::default(),
-            settings: "",
-        };
-        let (mut cluster, certs) =
-            (runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap(), dir.join("certs"));
-        let (file, port) =
-            (cluster.node(2).data_dir().with_file_name("carillon.toml"), cluster.node(2).ports.ws);
-        let tls = format!(
-            "[mqtt]\ntls_address = \"127.0.0.1:{port}\"\ntls_client_ca = {:?}\ntls_client_identity = \"common-name\"",
-            certs.join("ca.pem")
-        );
-        fs::write(&file, fs::read_to_string(&file).unwrap().replace("[mqtt]", &tls)).unwrap();
-        runtime.block_on(cluster.begin(&setup.binary)).unwrap();
-        Self { nodes: Nodes::of(runtime, cluster, dir), certs }
-    }
+/// Writes a new certificate with its key into `shown.pem`.
+fn issue(site: &Site, name: &str, lasts: Duration) {
+    let (cert, key) = sign(&site.dir.join("certs"), name, lasts);
+    site.file("shown.pem", &(cert + &key));
+}
 
-    /// Writes a new certificate with its key into `shown.pem`.
-    fn issue(&self, name: &str, lasts: Duration) {
-        let (cert, key) = sign(&self.certs, name, lasts);
-        fs::write(self.certs.join("shown.pem"), cert + &key).unwrap();
-    }
+fn as_operator(site: &Site, line: &str, node: u64) -> Command {
+    let mut command = site.at(node).command(&format!("{line} --cert shown.pem --key shown.pem"));
+    command.env_remove("CARILLON_TOKEN");
+    command
+}
 
-    fn api(&self, node: usize) -> String {
-        format!("127.0.0.1:{}", self.nodes.steady().nodes[node - 1].ports.api)
-    }
+fn as_terminal(site: &Site, program: &str) -> Command {
+    let line = format!(
+        "-V 5 -h localhost -p {} -i tv -t a -q 1 --cafile certs/ca.pem --cert shown.pem --key shown.pem",
+        site.ws(2).port()
+    );
+    let mut command = Command::new(program);
+    command.args(line.split(' ')).current_dir(&site.dir).stderr(Stdio::null());
+    command
+}
 
-    fn as_operator(&self, line: &str, node: usize) -> Command {
-        let mut command = carillon(&format!(
-            "{line} --ca ca.pem --cert shown.pem --key shown.pem --api {}",
-            self.api(node)
-        ));
-        command.current_dir(&self.certs);
-        command
-    }
+fn is_let_in(site: &Site) -> bool {
+    as_terminal(site, "mosquitto_pub").arg("-n").status().unwrap().success()
+}
 
-    fn as_terminal(&self, program: &str) -> Command {
-        let line = format!(
-            "-V 5 -h localhost -p {} -i tv -t a -q 1 --cafile ca.pem --cert shown.pem --key shown.pem",
-            self.nodes.ws(2).port()
-        );
-        let mut command = Command::new(program);
-        command.args(line.split(' ')).current_dir(&self.certs).stderr(Stdio::null());
-        command
-    }
-
-    fn is_let_in(&self) -> bool {
-        self.as_terminal("mosquitto_pub").arg("-n").status().unwrap().success()
-    }
-
-    /// Has the terminal connected, until this ends its connection.
-    fn is_thrown_out_by(&self, what: impl FnOnce()) {
-        let is_online =
-            || self.nodes.command(&["terminal", "get", "tv", "--json"]).contains("\"online\":true");
-        eventually("it is not connected", || !is_online());
-        let _running = Running(self.as_terminal("mosquitto_sub").spawn().unwrap());
-        eventually("it is connected", is_online);
-        what();
-        eventually("it is thrown out", || !is_online());
-    }
+/// Has the terminal connected, until this ends its connection.
+fn is_thrown_out_by(site: &Site, what: impl FnOnce()) {
+    let is_online = || site.ok("terminal get tv --json").contains("\"online\":true");
+    eventually("it is not connected", || !is_online());
+    let _running = Process::spawn(&mut as_terminal(site, "mosquitto_sub"));
+    eventually("it is connected", is_online);
+    what();
+    eventually("it is thrown out", || !is_online());
 }
 
 #[test]
 fn a_terminal_that_comes_with_a_certificate_can_be_locked_out() {
-    let site = Site::new();
-    site.nodes.command(&["terminal", "register", "tv"]);
-    site.issue("tv", LONG);
-    site.is_thrown_out_by(|| drop(site.nodes.command(&["terminal", "revoke", "tv"])));
-    assert!(!site.is_let_in());
+    let site = start();
+    site.ok("terminal register tv");
+    issue(&site, "tv", LONG);
+    is_thrown_out_by(&site, || drop(site.ok("terminal revoke tv")));
+    assert!(!is_let_in(&site));
     eventually("a newer certificate lets it in", || {
-        site.issue("tv", LONG);
-        site.is_let_in()
+        issue(&site, "tv", LONG);
+        is_let_in(&site)
     });
-    site.nodes.command(&["terminal", "delete", "tv"]);
-    assert!(!site.is_let_in());
+    site.ok("terminal delete tv");
+    assert!(!is_let_in(&site));
 }
 
 #[test]
 fn the_certificate_of_a_device_outlasts_a_sign_out_but_not_a_revocation() {
-    let site = Site::new();
-    site.issue("tv", LONG);
-    site.nodes.command(&["terminal", "sign-in", "tv", "--user", "ada"]);
-    eventually("the edge knows of the sign-in", || site.is_let_in());
-    site.nodes.command(&["terminal", "sign-out", "tv"]);
-    assert!(site.is_let_in());
-    site.nodes.command(&["terminal", "revoke", "tv"]);
-    assert!(!site.is_let_in());
+    let site = start();
+    issue(&site, "tv", LONG);
+    site.ok("terminal sign-in tv --user ada");
+    eventually("the edge knows of the sign-in", || is_let_in(&site));
+    site.ok("terminal sign-out tv");
+    assert!(is_let_in(&site));
+    site.ok("terminal revoke tv");
+    assert!(!is_let_in(&site));
 }
 
 #[test]
 fn the_connection_of_a_terminal_ends_with_its_certificate() {
-    let site = Site::new();
-    site.nodes.command(&["terminal", "register", "tv"]);
-    site.issue("tv", SHORT);
-    site.is_thrown_out_by(|| {});
+    let site = start();
+    site.ok("terminal register tv");
+    issue(&site, "tv", SHORT);
+    is_thrown_out_by(&site, || {});
 }
 
 #[test]
 fn an_operator_may_call_an_edge() {
-    let site = Site::new();
-    site.issue("carillon://operator", LONG);
-    printed(site.as_operator("app create shop", 2).output().unwrap());
+    let site = start();
+    issue(&site, "carillon://operator", LONG);
+    printed(as_operator(&site, "app create shop", 2).output().unwrap());
 }
 
 #[test]
 fn the_call_of_an_operator_ends_with_the_certificate() {
-    let site = Site::new();
-    site.issue("carillon://operator", SHORT);
-    let mut follows =
-        Running(site.as_operator("receipts --follow", 1).stderr(Stdio::piped()).spawn().unwrap());
+    let site = start();
+    issue(&site, "carillon://operator", SHORT);
+    let mut follows = Process::spawn(as_operator(&site, "receipts --follow", 1).stderr(Stdio::piped()));
     eventually("it ends", || follows.0.try_wait().unwrap().is_some());
     let said = std::io::read_to_string(follows.0.stderr.take().unwrap()).unwrap();
     assert!(said.contains("the operator's certificate has expired"), "{said}");
@@ -165,8 +135,11 @@ fn the_call_of_an_operator_ends_with_the_certificate() {
 
 #[test]
 fn a_call_in_clear_is_told_that_the_port_speaks_tls() {
-    let site = Site::new();
-    is_refused(carillon(&format!("app list --api {}", site.api(1))).output().unwrap(), "this port needs TLS");
+    let site = start();
+    assert_refused(
+        carillon(&format!("app list --api {}", site.api(1))).output().unwrap(),
+        "this port needs TLS",
+    );
     let curl = Command::new("curl")
         .args(["-sS", "--noproxy", "*", &format!("http://{}/v1/apps", site.api(1))])
         .output();
@@ -178,31 +151,23 @@ fn a_node_whose_certificate_is_refused_is_told_so_and_so_is_who_refuses_it() {
     let other = tempfile::tempdir().unwrap();
     printed(carillon("certs authority --out .").current_dir(&other).output().unwrap());
     for is_of_another in [false, true] {
-        let (runtime, dir) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
-        let _inside = runtime.enter();
-        let mut cluster = runtime.block_on(Cluster::start(dir.path(), 1, 1)).unwrap();
+        let mut site = Site::start(1, 1);
         let name = "carillon://node/2?roles=edge";
         let (cert, key) = match is_of_another {
             true => sign(other.path(), name, LONG),
-            false => sign(&dir.path().join("certs"), name, Duration::ZERO),
+            false => sign(&site.dir.join("certs"), name, Duration::ZERO),
         };
-        let edge = cluster.node(2);
-        runtime.block_on(edge.kill()).unwrap();
-        fs::write(edge.certs().join("node.pem"), cert)
-            .and_then(|()| fs::write(edge.certs().join("node.key"), key))
-            .unwrap();
-        edge.start().unwrap();
+        site.kill(2);
+        site.file("node-2/certs/node.pem", &cert);
+        site.file("node-2/certs/node.key", &key);
+        site.launch(2);
         let why = "the other node refuses the certificate of this node";
-        eventually(why, || runtime.block_on(edge.page("/readyz")).is_ok_and(|page| page.contains(why)));
+        eventually(why, || site.page(2, "/readyz").contains(why));
         for (node, told) in [
             (2, "another node refuses the certificate of this node"),
             (1, "the certificate of another node is refused"),
         ] {
-            assert_eq!(
-                fs::read_to_string(cluster.node(node).log_path()).unwrap().matches(told).count(),
-                1,
-                "{told}"
-            );
+            assert_eq!(site.log(node).matches(told).count(), 1, "{told}");
         }
     }
 }

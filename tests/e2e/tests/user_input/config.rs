@@ -8,7 +8,12 @@ use std::{
     time::Duration,
 };
 
-use harness::{cluster::Ports, eventually};
+use harness::{
+    cluster::Ports,
+    eventually,
+    process::Process,
+    site::{assert_refused, printed},
+};
 use tempfile::TempDir;
 
 use super::{certificates::sign, *};
@@ -17,21 +22,21 @@ const CONFIG: &str =
     "# Küche\n[node]\nid = 1\n[tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n";
 
 /// A directory with all that node 1 needs; with node 2 in `two`, and another cluster in `other`.
-struct Site(TempDir);
+struct Files(TempDir);
 
-impl Site {
+impl Files {
     fn new() -> Self {
-        let site = Self(TempDir::new().unwrap());
+        let files = Self(TempDir::new().unwrap());
         for line in [
             "authority --out .",
             "node --ca . --id 1 --out .",
             "node --ca . --id 2 --out two",
             "authority --out other",
         ] {
-            printed(carillon(&format!("certs {line}")).current_dir(&site.0).output().unwrap());
+            printed(carillon(&format!("certs {line}")).current_dir(&files.0).output().unwrap());
         }
-        fs::write(site.0.path().join("carillon.toml"), CONFIG).unwrap();
-        site
+        fs::write(files.0.path().join("carillon.toml"), CONFIG).unwrap();
+        files
     }
 
     fn read(&self, name: &str) -> String {
@@ -53,9 +58,9 @@ impl Site {
     }
 
     /// While these files hold something else.
-    fn check_with(&self, files: &[(&str, &[u8])]) -> Output {
-        let before: Vec<_> = files.iter().map(|(name, _)| (name, self.read(name))).collect();
-        files.iter().for_each(|(name, bytes)| fs::write(self.0.path().join(name), bytes).unwrap());
+    fn check_with(&self, replaced: &[(&str, &[u8])]) -> Output {
+        let before: Vec<_> = replaced.iter().map(|(name, _)| (name, self.read(name))).collect();
+        replaced.iter().for_each(|(name, bytes)| fs::write(self.0.path().join(name), bytes).unwrap());
         let output = self.check().output().unwrap();
         before.iter().for_each(|(name, text)| fs::write(self.0.path().join(name), text).unwrap());
         output
@@ -64,63 +69,63 @@ impl Site {
 
 #[test]
 fn configs_and_certificates_are_read_however_they_were_saved() {
-    let site = Site::new();
+    let files = Files::new();
     for name in ["carillon.toml", "ca.pem", "node.pem", "node.key"] {
-        for bytes in saved(&site.read(name)) {
-            printed(site.check_with(&[(name, &bytes)]));
+        for bytes in saved(&files.read(name)) {
+            printed(files.check_with(&[(name, &bytes)]));
         }
     }
-    let (own, other) = (site.read("ca.pem"), site.read("other/ca.pem"));
+    let (own, other) = (files.read("ca.pem"), files.read("other/ca.pem"));
     let indented = own.replace('\n', "\n  ");
     for bundle in [
         format!("\u{feff}{own}{other}"),
         format!("{}\u{feff}{own}", other.trim()),
         format!("{other}  {indented}"),
     ] {
-        printed(site.check_with(&[("ca.pem", bundle.as_bytes())]));
+        printed(files.check_with(&[("ca.pem", bundle.as_bytes())]));
     }
 }
 
 #[test]
 fn a_check_names_the_cause_why_a_certificate_is_of_no_use() {
-    let site = Site::new();
-    let (ca, cert) = (site.read("ca.pem"), site.read("node.pem"));
+    let files = Files::new();
+    let (ca, cert) = (files.read("ca.pem"), files.read("node.pem"));
     for (name, bytes, why) in [
-        ("node.key", site.read("two/node.key").into_bytes(), "node.key: the key does not match"),
-        ("node.key", site.openssl("pkey -in node.key -aes256 -passout pass:secret"), "has a passphrase"),
-        ("node.key", site.openssl("ec -in node.key -aes256 -passout pass:secret"), "has a passphrase"),
-        ("node.key", site.openssl("ecparam -genkey -name secp521r1"), "the curve, type or length"),
+        ("node.key", files.read("two/node.key").into_bytes(), "node.key: the key does not match"),
+        ("node.key", files.openssl("pkey -in node.key -aes256 -passout pass:secret"), "has a passphrase"),
+        ("node.key", files.openssl("ec -in node.key -aes256 -passout pass:secret"), "has a passphrase"),
+        ("node.key", files.openssl("ecparam -genkey -name secp521r1"), "the curve, type or length"),
         ("node.key", cert.clone().into(), "no private key for TLS; found a block \"CERTIFICATE\""),
         ("node.pem", format!("{ca}{cert}").into(), "the chain is in the wrong order"),
-        ("node.pem", site.openssl("x509 -in node.pem -outform der"), "the file is DER"),
+        ("node.pem", files.openssl("x509 -in node.pem -outform der"), "the file is DER"),
         ("ca.pem", format!("{ca}{}", &cert[..200]).into(), "only 1 of the file's 2 certificates"),
-        ("ca.pem", site.read("other/ca.pem").into(), "node.pem cannot be verified with the CA in ca.pem"),
+        ("ca.pem", files.read("other/ca.pem").into(), "node.pem cannot be verified with the CA in ca.pem"),
     ] {
-        is_refused(site.check_with(&[(name, &bytes)]), why);
+        assert_refused(files.check_with(&[(name, &bytes)]), why);
     }
-    let of_another = (site.read("two/node.pem"), site.read("two/node.key"));
-    let ended = sign(site.0.path(), "carillon://node/1?roles=control,edge", Duration::ZERO);
+    let of_another = (files.read("two/node.pem"), files.read("two/node.key"));
+    let ended = sign(files.0.path(), "carillon://node/1?roles=control,edge", Duration::ZERO);
     for ((cert, key), why) in [(of_another, "belongs to node 2"), (ended, "has expired")] {
-        is_refused(site.check_with(&[("node.pem", cert.as_bytes()), ("node.key", key.as_bytes())]), why);
+        assert_refused(files.check_with(&[("node.pem", cert.as_bytes()), ("node.key", key.as_bytes())]), why);
     }
 }
 
 #[test]
 fn a_key_that_everybody_may_read_is_told() {
-    let site = Site::new();
+    let files = Files::new();
     for (mode, is_told) in [(0o640, false), (0o644, true)] {
-        fs::set_permissions(site.0.path().join("node.key"), fs::Permissions::from_mode(mode)).unwrap();
-        let said = site.check().output().unwrap().stderr;
+        fs::set_permissions(files.0.path().join("node.key"), fs::Permissions::from_mode(mode)).unwrap();
+        let said = files.check().output().unwrap().stderr;
         assert_eq!(String::from_utf8_lossy(&said).contains("node.key is readable by others"), is_told);
     }
 }
 
 #[test]
 fn a_variable_that_is_not_utf_8_matters_only_if_it_is_a_setting() {
-    let (site, latin) = (Site::new(), OsStr::from_bytes(b"K\xfcche"));
-    printed(site.check().env("ROOM", latin).env(latin, "1").output().unwrap());
-    is_refused(
-        site.check().env("CARILLON_CLUSTER__NAME", latin).output().unwrap(),
+    let (files, latin) = (Files::new(), OsStr::from_bytes(b"K\xfcche"));
+    printed(files.check().env("ROOM", latin).env(latin, "1").output().unwrap());
+    assert_refused(
+        files.check().env("CARILLON_CLUSTER__NAME", latin).output().unwrap(),
         "CARILLON_CLUSTER__NAME is not UTF-8",
     );
 }
@@ -137,9 +142,8 @@ fn dev_obeys_a_variable_or_refuses_it() {
     };
     let call =
         |line: &str| carillon(&format!("{line} --api 127.0.0.1:{api}")).current_dir(&dir).output().unwrap();
-    let running = Running(
-        dev("CARILLON_PUSH__RETENTION", "1s").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(),
-    );
+    let running =
+        Process::spawn(dev("CARILLON_PUSH__RETENTION", "1s").stdout(Stdio::null()).stderr(Stdio::null()));
     eventually("a push is accepted", || call("push --to all --topic a").status.success());
     eventually("it is purged", || {
         String::from_utf8_lossy(&call("status 1").stderr).contains("PUSH_NOT_FOUND")
@@ -150,6 +154,6 @@ fn dev_obeys_a_variable_or_refuses_it() {
         ("CARILLON_API__ADDRESS", "127.0.0.1:1"),
         ("CARILLON_PUSH__RETENTON", "1s"),
     ] {
-        is_refused(dev(name, value).output().unwrap(), name);
+        assert_refused(dev(name, value).output().unwrap(), name);
     }
 }

@@ -11,9 +11,9 @@ fn minutes_ago(minutes: i64) -> Timestamp {
 
 #[test]
 fn a_push_that_has_expired_by_its_schedule_is_refused_and_a_later_one_has_the_rest_of_its_time() {
-    let app = App::new();
+    let app = new_app();
     let push = |at| format!("push --to all --topic a --ttl 1h --at {at}");
-    is_refused(app.run(&push(minutes_ago(13 * 60))), "FIELDS_CONFLICT");
+    app.refuses(&push(minutes_ago(13 * 60)), "FIELDS_CONFLICT");
     let at = minutes_ago(45);
     let status = app.json(&format!("status {}", app.json(&push(at))["push"]));
     let lives_ms = status["expires_at_ms"].as_i64().unwrap() - at.as_millisecond();
@@ -22,17 +22,17 @@ fn a_push_that_has_expired_by_its_schedule_is_refused_and_a_later_one_has_the_re
 
 #[test]
 fn the_retry_of_a_scheduled_push_gets_its_first_answer_after_the_push_has_expired() {
-    let app = App::new();
+    let app = new_app();
     let push = format!("push --to all --topic a --ttl 70s --at {} --idempotency-key", minutes_ago(1));
     let first = app.json(&format!("{push} first"));
-    eventually("a new push is too late", || !app.run(&format!("{push} {}", unique("key"))).status.success());
+    eventually("a new push is too late", || !app.succeeds(&format!("{push} {}", unique("key"))));
     let again = app.json(&format!("{push} first"));
     assert_eq!((&again["push"], &again["repeated"]), (&first["push"], &Value::Bool(true)));
 }
 
 #[test]
 fn options_that_contradict_each_other_are_refused() {
-    let app = App::new();
+    let app = new_app();
     let day = (Timestamp::now() + SignedDuration::from_hours(48)).strftime("%F");
     let conflicts = [
         ("push --to all --topic a --over 2h --ttl 1h", "would never get it"),
@@ -49,14 +49,14 @@ fn options_that_contradict_each_other_are_refused() {
         ("cluster add --timeout 1s --node id=4,id=0,link=127.0.0.1:1,api=127.0.0.1:1", "id is given twice"),
     ];
     let is_missed =
-        |(line, why): &(&str, &str)| !String::from_utf8_lossy(&app.run(line).stderr).contains(why);
+        |(line, why): &(&str, &str)| !String::from_utf8_lossy(&app.run(*line).stderr).contains(why);
     assert_eq!(conflicts.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
     app.json("terminal update --where all --remove-tag os --add-tag os=tv --add-tag os=phone");
 }
 
 #[test]
 fn fields_that_contradict_each_other_are_refused() {
-    let app = App::new();
+    let app = new_app();
     let secret = r#""secret": "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz""#;
     let webhook = format!(r#"{{"url": "http://127.0.0.1:1/", "newSecret": true, {secret}}}"#);
     let push = r#"{"audience": {"all": {}}, "topic": "a", "payload": "/w==", "properties": {"payloadIsUtf8": true}}"#;
@@ -66,7 +66,7 @@ fn fields_that_contradict_each_other_are_refused() {
         ("GET", "pushes:page?sinceMs=9&untilMs=5&", ""),
     ];
     for (method, path, body) in conflicts {
-        let mut curl = http::curl(&format!("{path}app={}", app.0));
+        let mut curl = http::curl(&format!("{path}app={}", app.app));
         let answer = http::answer(curl.args(["-X", method, "--json", body]));
         assert_eq!(answer["error"]["reason"], "FIELDS_CONFLICT", "{path}: {answer}");
     }

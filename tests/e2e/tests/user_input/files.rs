@@ -2,11 +2,12 @@
 
 use std::{fs, io::Read as _, os::unix::fs::PermissionsExt as _, process::Stdio};
 
+use harness::site::{assert_refused, printed};
 use serde_json::json;
 
 use super::*;
 
-fn register(app: &App, list: impl AsRef<[u8]>) -> Output {
+fn register(app: &Cli, list: impl AsRef<[u8]>) -> Output {
     in_file(list, |path| app.run(&format!("terminal register --from-file {path}")))
 }
 
@@ -18,7 +19,7 @@ fn a_list_registers_the_same_however_it_was_saved() {
         r#"[{"id": "meter-1", "tags": {"room": "Küche"}}]"#,
     ];
     for list in lists.into_iter().flat_map(saved) {
-        let app = App::new();
+        let app = new_app();
         printed(register(&app, list));
         let listed = app.json("terminal list");
         let [terminal] = &listed["terminals"].as_array().unwrap()[..] else { panic!("{listed}") };
@@ -28,11 +29,11 @@ fn a_list_registers_the_same_however_it_was_saved() {
 
 #[test]
 fn ids_that_look_like_a_table_are_registered_once_the_format_is_named() {
-    let app = App::new();
+    let app = new_app();
     in_file("device\nCN=a,O=b os=tv\n", |path| {
         for command in ["register".to_owned(), format!("credential --out {path}.out")] {
             let line = format!("terminal {command} --from-file {path}");
-            is_refused(app.run(&line), "--format lines");
+            app.refuses(&line, "--format lines");
             app.json(&format!("{line} --format lines"));
         }
         fs::remove_file(format!("{path}.out")).unwrap();
@@ -43,21 +44,21 @@ fn ids_that_look_like_a_table_are_registered_once_the_format_is_named() {
 
 #[test]
 fn nothing_of_a_refused_list_is_registered() {
-    let (app, good) = (App::new(), (0..6_000).map(|n| format!("t{n}\n")).collect::<String>());
+    let (app, good) = (new_app(), (0..6_000).map(|n| format!("t{n}\n")).collect::<String>());
     for (last, why) in [
         (b"meter-1;Kitchen".to_vec(), "line 6001: is \"meter-1;Kitchen\" an id"),
         (b"K\xfcche".to_vec(), "line 6001 is not UTF-8"),
         (vec![b'a'; 257], "line 6001: "),
         (vec![b'a'; 50_000_000], "line 6001 is longer than"),
     ] {
-        is_refused(register(&app, [good.as_bytes(), &last].concat()), why);
+        assert_refused(register(&app, [good.as_bytes(), &last].concat()), why);
     }
     assert_eq!(app.json("terminal list"), json!({"terminals": []}));
 }
 
 #[test]
 fn a_batch_pushes_the_same_however_it_was_saved_and_spelt() {
-    let app = App::new();
+    let app = new_app();
     let lines = [
         r#"{"to": "all", "topic": "a", "payload": "ü", "idempotency-key": "k"}"#,
         "[\n  {\n    \"to\": \"all\", \"topic\": \"a\",\n    \"text\": \"ü\", \"idempotency_key\": \"k\"\n  }\n]\n",
@@ -67,23 +68,26 @@ fn a_batch_pushes_the_same_however_it_was_saved_and_spelt() {
         assert_eq!(in_file(batch, |path| app.json(&format!("push --batch {path}")))["repeated"], n > 0);
     }
     let wrong = r#"{"to": "all", "topic": "a", "qos": "one"}"#;
-    is_refused(in_file(wrong, |path| app.run(&format!("push --batch {path}"))), "line 1: qos: invalid type");
+    assert_refused(
+        in_file(wrong, |path| app.run(&format!("push --batch {path}"))),
+        "line 1: qos: invalid type",
+    );
 }
 
 #[test]
 fn a_token_is_read_however_it_was_saved() {
-    for token in saved(&format!("{}\n", server().token())) {
-        in_file(token, |path| server().command(&["app", "get", "default", "--token", &format!("@{path}")]));
+    for token in saved(&format!("{}\n", dev().token())) {
+        in_file(token, |path| dev().ok(&["app", "get", "default", "--token", &format!("@{path}")]));
     }
 }
 
 #[test]
 fn a_credential_that_is_asked_into_a_file_is_there_and_nowhere_else() {
-    let app = App::new();
+    let app = new_app();
     in_file("", |path| {
-        let said = printed(app.run(&format!("terminal credential tv --out {path}")));
+        let said = app.ok(&format!("terminal credential tv --out {path}"));
         let line = fs::read_to_string(path).unwrap();
-        let token = line.strip_prefix(&format!("tv {} ", app.0)).expect(&line);
+        let token = line.strip_prefix(&format!("tv {} ", app.app)).expect(&line);
         assert!(!said.contains(token.trim()));
         assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
     });
@@ -91,7 +95,7 @@ fn a_credential_that_is_asked_into_a_file_is_there_and_nowhere_else() {
 
 #[test]
 fn a_list_goes_on_after_a_terminal_that_was_deleted_meanwhile() {
-    let app = App::new();
+    let app = new_app();
     printed(register(&app, "c\nb\na"));
     let push = &app.json("push --to all --topic a")["push"];
     app.json("terminal delete b");
@@ -102,12 +106,10 @@ fn a_list_goes_on_after_a_terminal_that_was_deleted_meanwhile() {
 /// Shown by what has not been read yet when the first is printed.
 #[test]
 fn a_long_list_is_printed_as_it_comes() {
-    let app = App::new();
+    let app = new_app();
     let tags: String = (0..16).map(|n| format!(" k{n}={}", "v".repeat(250))).collect();
     printed(register(&app, (0..4_000).map(|n| format!("t{n:04}{tags}\n")).collect::<String>()));
-    let mut list =
-        carillon(&format!("terminal list --limit 0 --json --app {} --api {}", app.0, server().api));
-    let mut list = list.env("CARILLON_TOKEN", server().token()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut list = app.command("terminal list --limit 0 --json").stdout(Stdio::piped()).spawn().unwrap();
     let mut begin = [0; 100];
     list.stdout.as_mut().unwrap().read_exact(&mut begin).unwrap();
     app.json("terminal register u");

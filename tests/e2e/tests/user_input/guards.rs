@@ -4,47 +4,46 @@ use harness::{
     build::Will,
     client::Client,
     property::{self, id},
-    server::mqtt,
 };
 
 use super::*;
 
 #[test]
 fn a_terminal_cannot_write_into_the_screen_of_an_operator() {
-    let (app, filter) = (App::new(), "a\n\u{1b}[2J\u{9b}\u{202e}b");
-    let mut client = Client::open_with(mqtt(), &app.connect("tv")).0;
+    let (app, filter) = (new_app(), "a\n\u{1b}[2J\u{9b}\u{202e}b");
+    let mut client = dev().connect(1, &app.login("tv"));
     client.subscribe(filter, 1);
-    let table = printed(app.run("terminal subscriptions tv"));
+    let table = app.ok("terminal subscriptions tv");
     assert_eq!(table.lines().skip(1).collect::<Vec<_>>(), [r#""a\n\u{1b}[2J\u{9b}\u{202e}b"  1"#]);
-    assert!(printed(app.run("terminal subscriptions tv --json")).is_ascii());
+    assert!(app.ok("terminal subscriptions tv --json").is_ascii());
     assert_eq!(app.json("terminal subscriptions tv")["subscriptions"][0]["filter"], filter);
 }
 
 #[test]
 fn the_will_of_a_revoked_terminal_is_not_published() {
-    let app = App::new();
-    let mut watcher = Client::open_with(mqtt(), &app.connect("watcher")).0;
+    let app = new_app();
+    let mut watcher = dev().connect(1, &app.login("watcher"));
     watcher.subscribe("gone", 1);
     for (delay_s, has_left) in [(0, false), (300, false), (300, true)] {
         let will = Will::new("gone", "will").qos(1).with(property::four(id::WILL_DELAY, delay_s));
-        let mut client = Some(Client::open_with(mqtt(), &app.connect("tv").resume().will(will)).0);
+        let mut client = Some(dev().connect(1, &app.login("tv").resume().will(will)));
         client.take_if(|_| has_left).into_iter().for_each(Client::hang_up);
         app.json("terminal revoke tv");
         client.iter_mut().for_each(|client| client.is_thrown_out(&[0x87]));
         // A clean start ends the session, and with it any delay.
-        Client::open_with(mqtt(), &app.connect("tv")).0.publish("gone", "fence", 1);
+        dev().connect(1, &app.login("tv")).publish("gone", "fence", 1);
         assert_eq!(watcher.texts_until("fence"), [""; 0]);
     }
 }
 
 #[test]
 fn nobody_pushes_as_the_broker() {
-    is_refused(App::new().run("push --to all --topic $SYS/broker/uptime"), "TOPIC_INVALID");
+    new_app().refuses("push --to all --topic $SYS/broker/uptime", "TOPIC_INVALID");
 }
 
 #[test]
 fn an_app_is_not_called_as_a_way_through_directories() {
     for name in [".", ".."] {
-        is_refused(server().run(&["app", "create", name]), "FIELD_INVALID");
+        dev().refuses(&["app", "create", name], "FIELD_INVALID");
     }
 }

@@ -5,21 +5,14 @@ use std::{
     process::Stdio,
 };
 
+use harness::site::printed;
+
 use super::*;
 
 pub(super) fn curl(path: &str) -> Command {
     let mut curl = Command::new("curl");
-    curl.args([
-        "-sS",
-        "--noproxy",
-        "*",
-        "--no-buffer",
-        "--max-time",
-        "60",
-        "--oauth2-bearer",
-        &server().token(),
-    ]);
-    curl.arg(format!("http://{}/v1/{path}", server().api));
+    curl.args(["-sS", "--noproxy", "*", "--no-buffer", "--max-time", "60", "--oauth2-bearer", dev().token()]);
+    curl.arg(format!("http://{}/v1/{path}", dev().api(1)));
     curl
 }
 
@@ -38,16 +31,16 @@ fn post(path: &str, body: impl AsRef<[u8]>) -> Value {
     })
 }
 
-fn push(app: &App, more: &str) -> String {
+fn push(app: &Cli, more: &str) -> String {
     format!(
         "{{\"app\": \"{}\",\n\"audience\": {{\"all\": {{}}}}, \"topic\": \"a\", \"text\": \"ü\"{more}}}",
-        app.0
+        app.app
     )
 }
 
 #[test]
 fn a_body_is_the_same_however_it_was_saved() {
-    let push = push(&App::new(), r#", "idempotencyKey": "k""#);
+    let push = push(&new_app(), r#", "idempotencyKey": "k""#);
     for (n, body) in saved(&push).into_iter().enumerate() {
         assert_eq!(post("pushes", body)["repeated"], n > 0);
     }
@@ -68,11 +61,11 @@ fn what_is_wrong_with_a_body_is_named() {
 
 #[test]
 fn a_push_without_qos_waits_for_who_is_offline_and_one_with_0_says_that_it_does_not() {
-    let app = App::new();
-    let connect = app.connect("tv");
+    let app = new_app();
+    let connect = app.login("tv");
     let [unsaid, zero] = ["", r#", "qos": 0"#].map(|more| push(&app, more));
     assert_eq!(post("pushes", &unsaid)["onlineOnly"], false);
-    assert_eq!(harness::client::Client::open_with(server().mqtt, &connect).0.take().qos, 1);
+    assert_eq!(dev().connect(1, &connect).take().qos, 1);
     assert_eq!(post("pushes", &zero)["onlineOnly"], true);
     assert_eq!(post("pushes?qos=0", &unsaid)["onlineOnly"], true);
     let batch = post("pushes:batch", format!("[{zero}, {unsaid}]"));
@@ -85,7 +78,7 @@ fn a_push_without_qos_waits_for_who_is_offline_and_one_with_0_says_that_it_does_
 /// The first release took the one without as the one with 0.
 #[test]
 fn a_push_without_qos_that_is_repeated_across_the_upgrade_gets_its_first_answer() {
-    let app = App::new();
+    let app = new_app();
     let first = post("pushes", push(&app, r#", "idempotencyKey": "k", "qos": 0"#));
     let again = post("pushes", push(&app, r#", "idempotencyKey": "k""#));
     assert_eq!((&again["push"], again["onlineOnly"].as_bool()), (&first["push"], Some(true)));
@@ -93,23 +86,23 @@ fn a_push_without_qos_that_is_repeated_across_the_upgrade_gets_its_first_answer(
 
 #[test]
 fn a_post_without_a_body_may_say_that_it_is_a_form() {
-    let app = App::new();
+    let app = new_app();
     app.json("terminal register tv");
     let push = &app.json("push --to all --topic a --stages 1%/1h,100%")["push"];
     let of_push = ["hold", "resume", "cancel"].map(|verb| format!("pushes/{push}:{verb}"));
     for path in of_push.into_iter().chain(["kick", "revoke"].map(|verb| format!("terminals/tv:{verb}"))) {
-        assert_eq!(answer(curl(&format!("{path}?app={}", app.0)).args(["-d", ""]))["error"], Value::Null);
+        assert_eq!(answer(curl(&format!("{path}?app={}", app.app)).args(["-d", ""]))["error"], Value::Null);
     }
 }
 
 #[test]
 fn a_stream_in_which_nothing_happens_is_not_silent() {
-    let app = App::new();
+    let app = new_app();
     app.json("terminal register tv");
     let push = &app.json("push --to all --topic a")["push"];
     let streams = ["receipts?fromNow=true&".to_owned(), format!("pushes/{push}:watch?")];
     let streams =
-        streams.map(|path| curl(&format!("{path}app={}", app.0)).stdout(Stdio::piped()).spawn().unwrap());
+        streams.map(|path| curl(&format!("{path}app={}", app.app)).stdout(Stdio::piped()).spawn().unwrap());
     for (mut stream, same) in streams.into_iter().zip(["cursor", "pending"]) {
         let lines = BufReader::new(stream.stdout.take().unwrap()).lines().take(2);
         let lines: Vec<Value> = lines.map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();

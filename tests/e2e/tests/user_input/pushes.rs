@@ -1,13 +1,13 @@
 //! Tests that push options mean what users of other push services expect.
 
-use harness::{client::Client, eventually, server::mqtt};
+use harness::eventually;
 
 use super::*;
 
 #[test]
 fn a_time_to_live_of_0_is_now_or_never() {
-    let app = App::new();
-    let (mut here, away) = (Client::open_with(mqtt(), &app.connect("here")).0, app.connect("away"));
+    let app = new_app();
+    let (mut here, away) = (dev().connect(1, &app.login("here")), app.login("away"));
     for to in ["all", "terminal:here,away"] {
         let push = &app.json(&format!("push --to {to} --topic a --payload now --ttl 0s"))["push"];
         assert_eq!(app.json(&format!("status {push}"))["dropped_by_reason"]["offline"], 1);
@@ -19,17 +19,17 @@ fn a_time_to_live_of_0_is_now_or_never() {
         eventually("it is delivered", || app.json(&format!("status {push}"))["delivered"] == 1);
     }
     app.json("push --to all --topic a --payload later");
-    assert_eq!(Client::open_with(mqtt(), &away).0.take().text(), "later");
-    is_refused(app.run("push --to all --topic a --ttl 0s --over 1m"), "FIELDS_CONFLICT");
+    assert_eq!(dev().connect(1, &away).take().text(), "later");
+    app.refuses("push --to all --topic a --ttl 0s --over 1m", "FIELDS_CONFLICT");
 }
 
 #[test]
 fn a_stage_counts_those_who_could_have_got_it_unless_told_otherwise() {
-    let app = App::new();
+    let app = new_app();
     let list: String = (0..40).map(|n| format!("phone-{n}\n")).collect();
     in_file(list, |path| app.json(&format!("terminal register --from-file {path}")));
     let early = app.json("push --dry-run --to sample:0-50% --topic a");
-    let mut phone = Client::open_with(mqtt(), &app.connect(early["sample"][0].as_str().unwrap())).0;
+    let mut phone = dev().connect(1, &app.login(early["sample"][0].as_str().unwrap()));
     for (more, acknowledges, end) in
         [("", true, "released"), (" --count-offline", true, "halted"), ("", false, "halted")]
     {

@@ -2,21 +2,25 @@
 
 use std::{collections::BTreeSet, fs};
 
-use harness::eventually;
+use harness::{
+    eventually,
+    site::{Site, printed},
+};
 use serde_json::{Value, json};
 
-use crate::{backup::site::Site, receiver::Receiver};
+use crate::{
+    backup::operator::{back_up, new_site, restore_command, restore_status},
+    receiver::Receiver,
+};
 
 /// A receiver with this limit refuses every post.
 const DOWN: usize = 0;
 const UP: usize = usize::MAX;
 
 fn start(control: u64, edges: u64, limit: usize) -> (Site, Receiver) {
-    let (site, receiver) = (Site::start(control, edges), Receiver::new(limit));
-    eventually("the cluster has its level", || {
-        site.run(&format!("webhook set --fallback {}", receiver.url)).status.success()
-    });
-    eventually("the cluster has level 9", || site.run("fallback show").status.success());
+    let (site, receiver) = (new_site(control, edges), Receiver::new(limit));
+    site.wait_for_level();
+    site.ok(&format!("webhook set --fallback {}", receiver.url));
     site.ok("terminal register phone --alias user-1");
     (site, receiver)
 }
@@ -42,7 +46,7 @@ fn keys(site: &Site, receiver: &Receiver) -> Vec<String> {
 fn whoever_lacks_the_push_or_has_not_opened_it_is_posted_and_marked() {
     let (site, receiver) = start(1, 0, UP);
     site.ok("wake set webpush --subject mailto:ops@example.com");
-    let (mut tv, _) = site.connect(1, &site.login("tv"));
+    let mut tv = site.open(1, &site.login("tv").resume());
     let lacking = push(&site, "--fallback-after 5s --wake --label order=7 --idempotency-key k");
     tv.take();
     let unopened = push(&site, "--fallback-after 5s --fallback-unless opened --ttl 0s");
@@ -70,7 +74,7 @@ fn whoever_lacks_the_push_or_has_not_opened_it_is_posted_and_marked() {
     assert_eq!(site.json(&format!("explain {lacking} phone"))["handed_over"], true);
     assert!(site.ok(&format!("explain {lacking} tv")).contains("not handed over"));
     assert!(site.ok("receipts --expand").contains("handed-over 1: phone"));
-    assert_eq!(site.count(site.push(&format!("handed-over:{lacking}"), "again"), "audience"), 1);
+    assert_eq!(site.count(site.push_news(&format!("handed-over:{lacking}"), "again"), "audience"), 1);
 }
 
 #[test]
@@ -94,11 +98,7 @@ fn a_push_that_cannot_have_a_fallback_is_refused_with_the_cause() {
         ("webhook --events remove --fallback", "--events"),
         (&format!("webhook set --fallback {} --from 00", receiver.url), "leave the cursor out"),
     ] {
-        let output = site.run(line);
-        assert!(
-            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause),
-            "{line}: {output:?}"
-        );
+        site.refuses(line, cause);
     }
 }
 
@@ -108,7 +108,7 @@ fn a_push_that_is_recalled_while_the_receiver_is_down_is_never_posted() {
     receiver.state().refusal = 503;
     let recalled = push(&site, "--fallback-after 1s --ttl 1s --label order=7");
     assert_eq!(handed_over(&site, recalled), 1);
-    eventually("the doctor reports the webhook", || site.doctor().contains("fallback-webhook"));
+    eventually("the doctor reports the webhook", || site.stdout("doctor").contains("fallback-webhook"));
     site.ok("cancel --label order=7");
     eventually("nothing is retried", || site.json("webhook show --fallback")["failures"] == 0);
     receiver.state().limit = UP;
@@ -123,8 +123,8 @@ fn an_item_waits_while_a_410_has_stopped_the_webhook() {
     receiver.state().refusal = 410;
     let waiting = push(&site, "--fallback-after 1s");
     eventually("the webhook is stopped", || site.json("webhook show --fallback")["gone"] == true);
-    assert!(site.doctor().contains("fallback-webhook"));
-    assert!(!site.run("push --to all --title T --fallback-after 1s").status.success());
+    assert!(site.stdout("doctor").contains("fallback-webhook"));
+    assert!(!site.succeeds("push --to all --title T --fallback-after 1s"));
     receiver.state().limit = UP;
     site.ok(&format!("webhook set --fallback {}", receiver.url));
     assert_eq!(keys(&site, &receiver), [format!("{waiting}/phone")]);
@@ -140,11 +140,11 @@ fn open_deadlines_and_unposted_items_survive_the_loss_of_the_leader() {
     let unposted = push(&site, "--fallback-after 1s");
     assert_eq!(handed_over(&site, unposted), ids.len());
 
-    let (mut tv, _) = site.connect(4, &site.login("tv"));
-    let leader = site.json("cluster status")["leader"].as_u64().unwrap();
+    let mut tv = site.open(4, &site.login("tv").resume());
+    let leader = site.leader();
     let open = push(&site, "--fallback-after 3s");
     tv.take();
-    site.kill(&[leader]);
+    site.kill(leader);
     // Less than a whole post, so that posts are split too.
     receiver.state().limit = 10_000;
     assert_eq!(handed_over(&site, open), ids.len());
@@ -159,13 +159,13 @@ fn after_a_restore_an_item_repeats_its_key_and_a_retried_push_its_retry_key() {
     site.ok("wake set webpush --subject mailto:ops@example.com");
     site.ok("fallback set --outage-wait 0s");
     let kept = push(&site, "--fallback-after 1s");
-    site.back_up("b");
+    back_up(&site, "b");
     receiver.state().limit = UP;
     let lost = push(&site, "--fallback-after 1s --idempotency-key order-7");
     handed_over(&site, lost);
     assert_eq!(keys(&site, &receiver).len(), 2);
 
-    restore(&mut site, "--hold", 0);
+    restore_later(&mut site, "--hold", 0);
     let new = push(&site, "--fallback-after 1s --wake --idempotency-key order-7");
     for line in ["wake list", &format!("explain {new} phone")] {
         assert!(site.ok(line).contains("wakes are paused"), "{line}");
@@ -186,44 +186,42 @@ fn after_a_restore_an_item_repeats_its_key_and_a_retried_push_its_retry_key() {
 fn a_restore_holds_and_lists_the_fallback_of_a_push_whose_receipt_it_has_lost() {
     let (mut site, receiver) = start(1, 0, UP);
     site.ok("fallback set --outage-wait 0s");
-    let login = site.login("tv");
+    let login = site.login("tv").resume();
     let held =
         site.json("push --to terminal:tv --title Shipped --ttl 10m --fallback-after 10m")["push"].take();
-    site.back_up("b");
-    site.connect(1, &login).0.take();
-    let said = restore(&mut site, "", 3_600);
+    back_up(&site, "b");
+    site.open(1, &login).take();
+    let said = restore_later(&mut site, "", 3_600);
     assert!(said.contains("0 of 1") && said.contains("carillon fallback send-held"), "{said}");
 
     // The deadline starts again with the cluster, and passes while the node is stopped.
-    site.kill(&[1]);
-    site.cluster.node(1).shift_clock(7_200).unwrap();
-    site.launch(1);
-    site.wait_ready(1);
+    site.kill(1);
+    site.shift_clock(1, 7_200);
+    site.restart(1);
     let new =
         site.json("push --to terminal:phone --title Shipped --fallback-after 1s")["push"].as_u64().unwrap();
     handed_over(&site, new);
     assert_eq!(keys(&site, &receiver), [format!("{new}/phone")]);
     assert_eq!(site.json("fallback show")["held"][0]["push"], held);
-    assert_eq!(site.restored()["held_fallback_apps"], json!(["default"]));
-    assert!(site.doctor().contains("fallback-held"));
+    assert_eq!(restore_status(&site)["held_fallback_apps"], json!(["default"]));
+    assert!(site.stdout("doctor").contains("fallback-held"));
     assert!(site.ok(&format!("explain {held} tv")).contains("fallback is held"));
 
     assert_eq!(site.json(&format!("fallback discard-held {held}"))["pushes"], 1);
     let status = site.json(&format!("status {held}"))["fallback"].take();
     assert_eq!(status, json!({ "handed_over": 0, "waiting": false, "held": false }));
     assert!(site.ok("audit").contains("fallback.discard-held"));
-    assert!(!site.doctor().contains("fallback-held"));
+    assert!(!site.stdout("doctor").contains("fallback-held"));
 }
 
 #[test]
 fn after_an_outage_an_overdue_deadline_waits_for_reconnects() {
     let (mut site, receiver) = start(1, 0, UP);
-    let login = site.login("tv");
+    let login = site.login("tv").resume();
     let overdue = push(&site, "--fallback-after 10m");
-    site.kill(&[1]);
-    site.cluster.node(1).shift_clock(900).unwrap();
-    site.launch(1);
-    site.wait_ready(1);
+    site.kill(1);
+    site.shift_clock(1, 900);
+    site.restart(1);
 
     // Another app shows when the deadlines are processed again.
     site.ok("app create other");
@@ -232,7 +230,7 @@ fn after_an_outage_an_overdue_deadline_waits_for_reconnects() {
     site.ok("terminal register phone --app other");
     site.ok("push --to all --title T --fallback-after 1s --app other");
     eventually("the other app's item is posted", || !receiver.entries("items").is_empty());
-    let (mut tv, _) = site.connect(1, &login);
+    let mut tv = site.open(1, &login);
     tv.take();
     eventually("the receipt is committed", || site.count(overdue, "delivered") == 1);
     let status = site.json(&format!("status {overdue}"))["fallback"].take();
@@ -242,7 +240,7 @@ fn after_an_outage_an_overdue_deadline_waits_for_reconnects() {
 #[test]
 fn a_pause_and_a_budget_keep_their_items_until_they_are_posted_or_discarded() {
     let (site, receiver) = start(1, 0, UP);
-    let login = site.login("tv");
+    let login = site.login("tv").resume();
     for id in ["watch", "tablet"] {
         site.ok(&format!("terminal register {id}"));
     }
@@ -251,8 +249,8 @@ fn a_pause_and_a_budget_keep_their_items_until_they_are_posted_or_discarded() {
     let push = push(&site, "--fallback-after 1s");
     assert_eq!(handed_over(&site, push), 4);
     let explain = |id: &str| site.ok(&format!("explain {push} {id}"));
-    assert!(site.doctor().contains("fallback-paused") && explain("tv").contains("is paused"));
-    let (mut tv, _) = site.connect(1, &login);
+    assert!(site.stdout("doctor").contains("fallback-paused") && explain("tv").contains("is paused"));
+    let mut tv = site.open(1, &login);
     tv.take();
     let waiting = || site.json("fallback show")["waiting"].take();
     eventually("the television needs no item", || waiting() == 3);
@@ -260,7 +258,9 @@ fn a_pause_and_a_budget_keep_their_items_until_they_are_posted_or_discarded() {
 
     site.ok("fallback resume");
     eventually("the budget is used up", || waiting() == 2);
-    assert!(site.doctor().contains("fallback-budget") && explain("watch").contains("budget is used up"));
+    assert!(
+        site.stdout("doctor").contains("fallback-budget") && explain("watch").contains("budget is used up")
+    );
     site.ok("fallback set --budget 2 --per 1d");
     eventually("the larger budget is used up", || waiting() == 1);
     assert_eq!(site.json("fallback discard")["items"], 1);
@@ -277,7 +277,7 @@ fn a_pause_and_a_budget_keep_their_items_until_they_are_posted_or_discarded() {
         ("fallback set --outage-wait 1h", "15 minutes"),
         ("fallback send-held 4711", "no push 4711"),
     ] {
-        assert!(String::from_utf8_lossy(&site.run(line).stderr).contains(cause), "{line}");
+        site.refuses(line, cause);
     }
 }
 
@@ -289,8 +289,8 @@ fn a_budget_holds_across_a_failover_and_opens_again_by_itself() {
     site.ok("fallback set --budget 1 --per 1d");
     let push = push(&site, "--fallback-after 1s");
     eventually("the first item is posted", || !receiver.entries("items").is_empty());
-    let leader = site.json("cluster status")["leader"].as_u64().unwrap();
-    site.kill(&[leader]);
+    let leader = site.leader();
+    site.kill(leader);
     eventually("the new leader keeps the other items", || site.json("fallback show")["waiting"] == 2);
     assert_eq!(site.json("fallback show")["budget_used"], 1);
     assert!(receiver.entries("items").iter().all(|item| item["terminal"] == "phone"));
@@ -300,14 +300,11 @@ fn a_budget_holds_across_a_failover_and_opens_again_by_itself() {
 }
 
 /// Returns what the command printed.
-fn restore(site: &mut Site, options: &str, later_s: i64) -> String {
-    site.kill(&[1]);
+fn restore_later(site: &mut Site, options: &str, later_s: i64) -> String {
     site.empty(1);
-    site.cluster.node(1).shift_clock(later_s).unwrap();
-    let mut command = site.restore_with("b", 1, options);
-    let output = command.envs(site.cluster.node(1).its_machine().unwrap().environment()).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    site.launch(1);
-    site.wait_ready(1);
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    site.shift_clock(1, later_s);
+    let mut command = restore_command(site, "b", 1, options);
+    let said = printed(command.envs(site.node(1).its_machine().unwrap().environment()).output().unwrap());
+    site.restart(1);
+    said
 }

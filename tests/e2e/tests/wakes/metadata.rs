@@ -5,9 +5,9 @@ use harness::{
     build::{self, Connect, Will},
     client::Client,
     eventually,
-    nodes::{EDGE, Nodes, nodes},
     packet::{PUBACK, Publish},
     property::{self, Properties as _},
+    site::{EDGE, Site},
     unique,
 };
 use serde_json::{Value, json};
@@ -18,24 +18,24 @@ const SHOWN: &str = "$carillon/shown";
 const NOT_AUTHORIZED: u8 = 0x87;
 const QUOTA_EXCEEDED: u8 = 0x97;
 
-fn open(nodes: &Nodes, node: u64, connect: Connect) -> Client {
-    let (client, connack) = Client::open_with(nodes.mqtt(node), &connect.with(property::user(METADATA, "1")));
+fn open(site: &Site, node: u64, connect: Connect) -> Client {
+    let (client, connack) = Client::open_with(site.mqtt(node), &connect.with(property::user(METADATA, "1")));
     assert_eq!(connack.properties.pairs(), [(METADATA, "1")]);
     client
 }
 
-fn terminal(nodes: &Nodes, node: u64) -> Client {
-    open(nodes, node, Connect::new(V5, &nodes.registered("phone")))
+fn terminal(site: &Site, node: u64) -> Client {
+    open(site, node, Connect::new(V5, &site.registered("phone")))
 }
 
-fn push(nodes: &Nodes, to: &str, options: &[&str]) -> u64 {
-    nodes.push(&format!("terminal:{to}"), &[&["--topic", "news"], options].concat())
+fn push(site: &Site, to: &str, options: &[&str]) -> u64 {
+    site.push(&format!("terminal:{to}"), &[&["--topic", "news"], options].concat())
 }
 
-fn delivered(nodes: &Nodes, client: &mut Client, options: &[&str]) -> String {
-    let id = push(nodes, &client.id, options);
+fn delivered(site: &Site, client: &mut Client, options: &[&str]) -> String {
+    let id = push(site, &client.id, options);
     assert_eq!(metadata(&client.take())["id"], id.to_string());
-    eventually("the push is delivered", || nodes.count(id, "delivered") == 1);
+    eventually("the push is delivered", || site.count(id, "delivered") == 1);
     id.to_string()
 }
 
@@ -58,12 +58,11 @@ fn notice(client: &mut Client) -> String {
 
 #[test]
 fn a_push_has_the_same_metadata_live_pulled_and_resent() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
+    let site = Site::shared();
     for qos in ["1", "2"] {
-        let (mut live, away) = (terminal(&nodes, 1), nodes.registered("away"));
+        let (mut live, away) = (terminal(&site, 1), site.registered("away"));
         let options = ["--qos", qos, "--urgent", "--ttl", "1h", "--collapse-key", "é\""];
-        let id = push(&nodes, &format!("{},{away}", live.id), &options).to_string();
+        let id = push(&site, &format!("{},{away}", live.id), &options).to_string();
         let first = metadata(&live.take());
         let (time, tag) = (first["time"].as_u64().unwrap(), first["tag"].as_str().unwrap());
         let expires = time + 3_600_000;
@@ -72,7 +71,7 @@ fn a_push_has_the_same_metadata_live_pulled_and_resent() {
             json!({ "id": id, "time": time, "expires": expires, "urgent": true, "collapse_key": "é\"", "tag": tag })
         );
         for (node, dup) in [(EDGE, false), (2, true)] {
-            let mut client = open(&nodes, node, Connect::new(V5, &away).resume());
+            let mut client = open(&site, node, Connect::new(V5, &away).resume());
             let message = client.message();
             assert_eq!((message.dup, &metadata(&message)), (dup, &first));
             client.bye();
@@ -82,12 +81,11 @@ fn a_push_has_the_same_metadata_live_pulled_and_resent() {
 
 #[test]
 fn a_batch_and_a_large_push_arrive_in_order_with_their_metadata() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let mut client = terminal(&nodes, EDGE);
-    let mut ids = vec![push(&nodes, &client.id, &["--payload", &"x".repeat(100_000)])];
+    let site = Site::shared();
+    let mut client = terminal(&site, EDGE);
+    let mut ids = vec![push(&site, &client.id, &["--payload", &"x".repeat(100_000)])];
     let line = json!({ "to": format!("terminal:{}", client.id), "topic": "n", "payload": "x" });
-    ids.extend(nodes.push_all(&format!("{line}\n").repeat(400)));
+    ids.extend(site.push_all(&format!("{line}\n").repeat(400)));
     for id in ids {
         assert_eq!(metadata(&client.take())["id"], id.to_string());
     }
@@ -95,15 +93,13 @@ fn a_batch_and_a_large_push_arrive_in_order_with_their_metadata() {
 
 #[test]
 fn metadata_and_notices_of_waves_name_the_whole_push() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let mut clients = [1, EDGE].map(|node| terminal(&nodes, node));
-    let id =
-        push(&nodes, &format!("{},{}", clients[0].id, clients[1].id), &["--per-second", "1"]).to_string();
+    let site = Site::shared();
+    let mut clients = [1, EDGE].map(|node| terminal(&site, node));
+    let id = push(&site, &format!("{},{}", clients[0].id, clients[1].id), &["--per-second", "1"]).to_string();
     let [first, second] = clients.each_mut().map(|client| metadata(&client.take()));
     assert!(first["id"] == id && second["id"] == id && first["wave"] != second["wave"], "{first} {second}");
     assert_eq!(clients[1].publish("$carillon/opened", &id, 1), 0);
-    nodes.command(&["cancel", &id]);
+    site.ok(&["cancel", &id]);
     assert_eq!(clients.each_mut().map(notice), [id.as_str(); 2]);
 }
 
@@ -115,34 +111,32 @@ fn due_in(seconds: i64, key: &str) -> [String; 4] {
 
 #[test]
 fn editing_one_scheduled_push_keeps_the_later_ones_with_its_collapse_key() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let (mut client, away, key) = (terminal(&nodes, EDGE), nodes.registered("away"), unique("briefing"));
+    let site = Site::shared();
+    let (mut client, away, key) = (terminal(&site, EDGE), site.registered("away"), unique("briefing"));
     let to = format!("{},{away}", client.id);
-    let schedule = |seconds| push(&nodes, &to, &due_in(seconds, &key).each_ref().map(String::as_str));
+    let schedule = |seconds| push(&site, &to, &due_in(seconds, &key).each_ref().map(String::as_str));
     let [monday, tuesday] = [3_600, 7_200].map(schedule);
-    let sunday = push(&nodes, &to, &["--collapse-key", &key]);
+    let sunday = push(&site, &to, &["--collapse-key", &key]);
     assert_eq!(metadata(&client.take())["id"], sunday.to_string());
 
     // These are the steps of the console's Edit.
-    nodes.command(&["hold", &monday.to_string()]);
+    site.ok(&["hold", &monday.to_string()]);
     schedule(3);
-    nodes.command(&["cancel", &monday.to_string()]);
+    site.ok(&["cancel", &monday.to_string()]);
     client.take();
-    eventually("the edited push replaces the released one", || nodes.count(sunday, "collapsed") == 1);
-    assert_eq!([nodes.count(monday, "cancelled"), nodes.count(tuesday, "pending")], [2, 2]);
+    eventually("the edited push replaces the released one", || site.count(sunday, "collapsed") == 1);
+    assert_eq!([site.count(monday, "cancelled"), site.count(tuesday, "pending")], [2, 2]);
 }
 
 #[test]
 fn a_scheduled_push_follows_an_immediate_one_under_a_higher_id_that_reports_and_notices_use() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let (mut client, away, key) = (terminal(&nodes, EDGE), nodes.registered("away"), unique("order"));
+    let site = Site::shared();
+    let (mut client, away, key) = (terminal(&site, EDGE), site.registered("away"), unique("order"));
     let to = format!("{},{away}", client.id);
-    let courier = push(&nodes, &to, &due_in(5, &key).each_ref().map(String::as_str));
-    nodes.command(&["hold", &courier.to_string()]);
-    let confirmed = push(&nodes, &to, &["--collapse-key", &key]);
-    nodes.command(&["resume", &courier.to_string()]);
+    let courier = push(&site, &to, &due_in(5, &key).each_ref().map(String::as_str));
+    site.ok(&["hold", &courier.to_string()]);
+    let confirmed = push(&site, &to, &["--collapse-key", &key]);
+    site.ok(&["resume", &courier.to_string()]);
     let [first, second] = [(); 2].map(|()| metadata(&client.take()));
     let id = second["id"].as_str().unwrap();
     assert_eq!(
@@ -150,11 +144,11 @@ fn a_scheduled_push_follows_an_immediate_one_under_a_higher_id_that_reports_and_
         (confirmed.to_string().as_str(), &second["tag"])
     );
     assert!(id.parse::<u64>().unwrap() > confirmed, "{second}");
-    eventually("the earlier release is replaced", || nodes.count(confirmed, "collapsed") == 1);
+    eventually("the earlier release is replaced", || site.count(confirmed, "collapsed") == 1);
 
     assert_eq!(client.publish("$carillon/opened", id, 1), 0);
-    assert_eq!(nodes.count(courier, "opened"), 1);
-    nodes.command(&["cancel", &courier.to_string()]);
+    assert_eq!(site.count(courier, "opened"), 1);
+    site.ok(&["cancel", &courier.to_string()]);
     assert_eq!(notice(&mut client), id);
     client.send(&build::Publish::new(SHOWN, id).bytes(V5));
     assert_eq!(notice(&mut client), id);
@@ -162,33 +156,31 @@ fn a_scheduled_push_follows_an_immediate_one_under_a_higher_id_that_reports_and_
 
 #[test]
 fn the_recall_of_a_settled_campaign_reaches_only_the_clients_that_asked() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let mut asking = terminal(&nodes, EDGE);
-    let mut plain = Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, &nodes.registered("tv"))).0;
+    let site = Site::shared();
+    let mut asking = terminal(&site, EDGE);
+    let mut plain = site.connect(EDGE, &Connect::new(V5, &site.registered("tv")));
     let label = format!("campaign={}", unique("sale"));
-    push(&nodes, &plain.id, &["--label", &label]);
+    push(&site, &plain.id, &["--label", &label]);
     assert_eq!(plain.take().properties.pairs(), []);
-    let id = delivered(&nodes, &mut asking, &["--label", &label]);
-    nodes.command(&["cancel", "--label", &label]);
+    let id = delivered(&site, &mut asking, &["--label", &label]);
+    site.ok(&["cancel", "--label", &label]);
     assert_eq!(notice(&mut asking), id);
-    push(&nodes, &plain.id, &[]);
+    push(&site, &plain.id, &[]);
     assert_eq!(plain.take().topic, "news");
 }
 
 #[test]
 fn a_client_that_was_away_learns_which_of_its_own_pushes_are_recalled() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let [mut client, mut other] = [1, EDGE].map(|node| terminal(&nodes, node));
-    let [kept, recalled] = [(); 2].map(|()| delivered(&nodes, &mut client, &[]));
-    let (foreign, name) = (delivered(&nodes, &mut other, &[]), client.id.clone());
+    let site = Site::shared();
+    let [mut client, mut other] = [1, EDGE].map(|node| terminal(&site, node));
+    let [kept, recalled] = [(); 2].map(|()| delivered(&site, &mut client, &[]));
+    let (foreign, name) = (delivered(&site, &mut other, &[]), client.id.clone());
     client.bye();
-    nodes.command(&["cancel", &recalled]);
-    nodes.command(&["cancel", &foreign]);
+    site.ok(&["cancel", &recalled]);
+    site.ok(&["cancel", &foreign]);
     assert_eq!(notice(&mut other), foreign);
 
-    let mut client = open(&nodes, EDGE, Connect::new(V5, &name));
+    let mut client = open(&site, EDGE, Connect::new(V5, &name));
     assert_eq!(client.publish(SHOWN, &format!("{kept}\n{foreign}\n0\n{}", u64::MAX), 1), 0);
     for qos in [0, 1] {
         client.send(&build::Publish::new(SHOWN, &format!("{kept}\n{recalled}")).qos(qos, 9).bytes(V5));
@@ -200,10 +192,9 @@ fn a_client_that_was_away_learns_which_of_its_own_pushes_are_recalled() {
 
 #[test]
 fn no_sender_can_forge_metadata() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let (mut client, topic) = (terminal(&nodes, EDGE), unique("forged"));
-    let mut sender = Client::open(nodes.mqtt(EDGE), V5);
+    let site = Site::shared();
+    let (mut client, topic) = (terminal(&site, EDGE), unique("forged"));
+    let mut sender = Client::open(site.mqtt(EDGE), V5);
     let forged = build::Publish::new(&topic, "x").with(property::user(METADATA, "forged"));
     let masked = [("carillon-push", "0"), (METADATA, "{}"), (METADATA, "forged")];
     sender.publish_this(&forged.clone().qos(1, 1).retain());
@@ -213,32 +204,30 @@ fn no_sender_can_forge_metadata() {
     assert_eq!(client.take().properties.pairs(), masked);
     sender.publish_this(&forged.qos(1, 2));
     assert_eq!(metadata(&client.take())["urgent"], false);
-    delivered(&nodes, &mut client, &["--user-property", "carillon-metadata=forged"]);
+    delivered(&site, &mut client, &["--user-property", "carillon-metadata=forged"]);
 }
 
 #[test]
 fn no_sender_can_forge_a_notice() {
-    let nodes = nodes();
-    let _steady = nodes.steady();
-    let mut client = terminal(&nodes, EDGE);
+    let site = Site::shared();
+    let mut client = terminal(&site, EDGE);
     assert_eq!(client.publish(RECALLED, "1", 1), NOT_AUTHORIZED);
     let with_will = Connect::new(V5, &unique("will")).will(Will::new(RECALLED, "1"));
-    assert_eq!(Client::ask(nodes.mqtt(EDGE), &with_will).1.reason, NOT_AUTHORIZED);
-    let forged = nodes.push(&format!("terminal:{}", client.id), &["--topic", RECALLED, "--payload", "1"]);
-    delivered(&nodes, &mut client, &[]);
-    assert_eq!(nodes.count(forged, "dropped"), 1);
+    assert_eq!(site.connack(EDGE, &with_will), NOT_AUTHORIZED);
+    let forged = site.push(&format!("terminal:{}", client.id), &["--topic", RECALLED, "--payload", "1"]);
+    delivered(&site, &mut client, &[]);
+    assert_eq!(site.count(forged, "dropped"), 1);
 }
 
 #[test]
 fn a_client_that_stays_connected_through_a_failover_learns_of_a_recall() {
-    let nodes = nodes();
-    let mut alone = nodes.alone();
-    let mut client = terminal(&nodes, EDGE);
-    let id = delivered(&nodes, &mut client, &[]);
-    let status: Value = serde_json::from_str(&nodes.command(&["cluster", "status", "--json"])).unwrap();
-    alone.kill(status["leader"].as_u64().unwrap());
-    alone.heal();
-    nodes.command(&["cancel", &id]);
+    let mut site = Site::exclusive();
+    let mut client = terminal(&site, EDGE);
+    let id = delivered(&site, &mut client, &[]);
+    let leader = site.leader();
+    site.kill(leader);
+    site.heal();
+    site.ok(&["cancel", &id]);
     assert_eq!(notice(&mut client), id);
-    delivered(&nodes, &mut client, &[]);
+    delivered(&site, &mut client, &[]);
 }

@@ -1,15 +1,11 @@
 //! An app moves in from another push service: imported devices, native addresses and the webhook's channels.
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, ops::Deref};
 
 use chaos_tests::phones::{register, set_services};
 use cluster_grpc::admin::{ExportDevicesRequest, Notification, PushRequest, wakes_client::WakesClient};
-use harness::{
-    back_end::{BackEnd, expression, until},
-    cluster::{Cluster, Listeners},
-};
+use harness::{back_end::expression, eventually, site::Site};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use wake_mocks::{Device, Kind, Mock, Received, Script};
 
 use crate::receiver::Receiver;
@@ -17,61 +13,54 @@ use crate::receiver::Receiver;
 const HEADER: &str =
     "id,identifier,language,device_type,tags,invalid_identifier,external_user_id,web_auth,web_p256";
 
-struct Site {
-    cluster: Cluster,
+/// A cluster with mock push services.
+struct Wakes {
+    site: Site,
     mock: Mock,
     /// Receives fallbacks, and the wakes for other vendors.
     receiver: Receiver,
-    dir: TempDir,
 }
 
-impl Site {
+impl Wakes {
     async fn start(nodes: u64) -> Self {
-        let (mock, dir) = (Mock::start(), TempDir::new().unwrap());
+        let mock = Mock::start();
         let settings = format!("{}[webhook]\nallow_http = true\n", mock.node_config());
-        let listeners = Listeners { anonymous: true, websocket: false };
-        let cluster = Cluster::start_tuned(dir.path(), nodes, 0, listeners, &settings).await.unwrap();
-        until("the cluster has level 9", async || cluster.command(&["fallback", "show"]).await.is_ok()).await;
-        set_services(&cluster, &mock, "default").await.unwrap();
-        Self { cluster, mock, receiver: Receiver::new(usize::MAX), dir }
+        let site = Site::with(nodes, 0).anonymous().settings(&settings).start();
+        site.wait_for_level();
+        set_services(&site.cluster, &mock, "default").await.unwrap();
+        Self { site, mock, receiver: Receiver::new(usize::MAX) }
     }
 
-    async fn try_run(&self, line: &str) -> anyhow::Result<Value> {
-        self.cluster.command(&line.split(' ').collect::<Vec<_>>()).await
-    }
-
-    async fn run(&self, line: &str) -> Value {
-        self.try_run(line).await.unwrap()
-    }
-
-    fn write(&self, name: &str, text: &str) -> String {
-        let path = self.dir.path().join(name);
-        fs::write(&path, text).unwrap();
-        path.display().to_string()
-    }
-
-    async fn push(&self, options: &str) -> u64 {
-        self.run(&format!("push --title Hello {options}")).await["push"].as_u64().unwrap()
+    fn notify(&self, options: &str) -> u64 {
+        self.json(&format!("push --title Hello {options}"))["push"].as_u64().unwrap()
     }
 
     /// Returns the status once so many terminals are woken or unwakeable.
-    async fn marked(&self, push: u64, count: usize) -> Value {
-        let status = async || self.run(&format!("status {push}")).await;
+    fn marked(&self, push: u64, count: usize) -> Value {
+        let status = || self.json(&format!("status {push}"));
         let marks = |wake: &Value| wake["woken"].as_u64().unwrap() + wake["unwakeable"].as_u64().unwrap();
-        until("all terminals have a mark", async || marks(&status().await["wake"]) == count as u64).await;
+        eventually("all terminals have a mark", || marks(&status()["wake"]) == count as u64);
         assert_eq!(self.mock.violations(), [""; 0]);
-        status().await
+        status()
     }
 
     /// Waits until the fallback has posted everything, and returns the terminals.
-    async fn handed_over(&self, push: u64) -> BTreeSet<String> {
-        let fallback = async || self.run(&format!("status {push}")).await["fallback"].take();
-        until("the deadline has passed", async || fallback().await["waiting"] == false).await;
+    fn handed_over(&self, push: u64) -> BTreeSet<String> {
+        let fallback = || self.json(&format!("status {push}"))["fallback"].take();
+        eventually("the deadline has passed", || fallback()["waiting"] == false);
         let items =
             || Vec::from_iter(self.receiver.entries("items").into_iter().filter(|it| it["push"] == push));
-        let count = fallback().await["handed_over"].take();
-        until("the items are posted", async || count == items().len()).await;
+        let count = fallback()["handed_over"].take();
+        eventually("the items are posted", || count == items().len());
         items().iter().map(|item| item["terminal"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+impl Deref for Wakes {
+    type Target = Site;
+
+    fn deref(&self) -> &Site {
+        &self.site
     }
 }
 
@@ -126,10 +115,10 @@ fn shown(wake: &Received) -> Value {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_imported_devices_show_each_push_once_while_a_third_of_them_is_updated() {
-    let site = Site::start(3).await;
-    site.run(&format!("webhook set --fallback {}", site.receiver.url)).await;
+    let site = Wakes::start(3).await;
+    site.json(&format!("webhook set --fallback {}", site.receiver.url));
     let all: Vec<_> = (0..1_000).map(|n| Installed::new(&site.mock, n)).collect();
     let ids = |is_meant: fn(&Installed) -> bool| {
         BTreeSet::from_iter(all.iter().filter(|it| it.is_subscribed && is_meant(it)).map(|it| it.id.clone()))
@@ -137,32 +126,32 @@ async fn a_thousand_imported_devices_show_each_push_once_while_a_third_of_them_i
     let (subscribed, uninstalled, updated) =
         (ids(|_| true), ids(|it| it.is_uninstalled), ids(|it| it.is_updated));
     let rows: Vec<_> = all.iter().map(Installed::row).collect();
-    let import = format!("import {}", site.write("export.csv", &format!("{HEADER}\n{}\n", rows.join("\n"))));
-    assert_eq!(site.run(&format!("{import} --dry-run")).await["opted_out"], all.len() - subscribed.len());
-    assert_eq!(site.run(&import).await["imported"]["added"], all.len());
+    let import = format!("import {}", site.file("export.csv", &format!("{HEADER}\n{}\n", rows.join("\n"))));
+    assert_eq!(site.json(&format!("{import} --dry-run"))["opted_out"], all.len() - subscribed.len());
+    assert_eq!(site.json(&import)["imported"]["added"], all.len());
 
     let options = r#"--to tag:plan=gold --body Text --texts {"es":{"title":"Hola","body":"Texto"}} --wake --fallback-after 15s"#;
-    let first = site.push(options).await;
-    let status = site.marked(first, subscribed.len()).await;
+    let first = site.notify(options);
+    let status = site.marked(first, subscribed.len());
     assert_eq!([&status["sent"], &status["delivered"]], [subscribed.len() - uninstalled.len(), 0]);
-    let explained = site.run(&format!("explain {first} device-0")).await.to_string();
+    let explained = site.json(&format!("explain {first} device-0")).to_string();
     assert!(explained.contains("native address") && explained.contains("text: es"), "{explained}");
 
-    let back_end = BackEnd::new(&site.cluster).unwrap();
+    let back_end = site.back_end();
     for it in all.iter().filter(|it| it.is_updated) {
         register(&back_end, "default", &it.id, &it.device).await.unwrap();
     }
-    let again = site.run(&import).await["imported"].take();
+    let again = site.json(&import)["imported"].take();
     let libraries = all.iter().filter(|it| it.is_updated).count();
     assert_eq!([&again["have_library"], &again["unchanged"]], [libraries, all.len() - libraries]);
 
-    let second = site.push(options).await;
-    let status = site.marked(second, subscribed.len()).await;
+    let second = site.notify(options);
+    let status = site.marked(second, subscribed.len());
     // No library reports here, so the updated devices stay pending.
     let unreached = &uninstalled | &updated;
     assert_eq!([&status["sent"], &status["pending"]], [subscribed.len() - unreached.len(), unreached.len()]);
-    assert_eq!(site.handed_over(first).await, uninstalled);
-    assert_eq!(site.handed_over(second).await, unreached);
+    assert_eq!(site.handed_over(first), uninstalled);
+    assert_eq!(site.handed_over(second), unreached);
     for it in &all {
         let both = [
             json!([first.to_string(), it.title, false]),
@@ -173,32 +162,31 @@ async fn a_thousand_imported_devices_show_each_push_once_while_a_third_of_them_i
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() {
-    let site = Site::start(1).await;
+    let site = Wakes::start(1).await;
     let token = site.mock.device(Kind::Apns).token().to_owned();
     let table = format!("id,apns,user,language,plan\nphone,{token},ann,de,gold\n");
-    let faulty = site.write("faulty.csv", &format!("{table}other,xyz,bob,de,gold\n"));
-    let error = site.try_run(&format!("import {faulty}")).await.unwrap_err().to_string();
-    assert!(error.contains("line 3, column 2 (apns)"), "{error}");
-    assert!(site.try_run("terminal get phone").await.is_err());
+    let faulty = site.file("faulty.csv", &format!("{table}other,xyz,bob,de,gold\n"));
+    site.refuses(&format!("import {faulty}"), "line 3, column 2 (apns)");
+    site.fails("terminal get phone");
 
-    site.run(&format!("import {faulty} --skip-faults")).await;
-    assert_eq!(site.run(&format!("terminal find --apns {token}")).await["alias"], "ann");
-    site.run("terminal sign-in phone --user ann --tag cart=wine").await;
-    let [first, second] = ["first", "second"].map(|name| site.dir.path().join(name).display().to_string());
-    site.run(&format!("terminal export --out {first}")).await;
-    site.run("app create copy").await;
-    site.run(&format!("import {first} --app copy")).await;
-    site.run(&format!("terminal export --out {second} --app copy")).await;
+    site.json(&format!("import {faulty} --skip-faults"));
+    assert_eq!(site.json(&format!("terminal find --apns {token}"))["alias"], "ann");
+    site.json("terminal sign-in phone --user ann --tag cart=wine");
+    let [first, second] = ["first", "second"].map(|name| site.dir.join(name).display().to_string());
+    site.json(&format!("terminal export --out {first}"));
+    site.json("app create copy");
+    site.json(&format!("import {first} --app copy"));
+    site.json(&format!("terminal export --out {second} --app copy"));
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).unwrap());
     assert!(first == second && first.contains(&token), "{first}{second}");
-    assert_eq!(site.run("user get ann --app copy").await["tags"], json!({ "plan": "gold" }));
-    site.run("terminal sign-in phone --user bob --app copy").await;
-    let phone = site.run("terminal get phone --app copy").await.to_string();
+    assert_eq!(site.json("user get ann --app copy")["tags"], json!({ "plan": "gold" }));
+    site.json("terminal sign-in phone --user bob --app copy");
+    let phone = site.json("terminal get phone --app copy").to_string();
     assert!(!phone.contains("gold") && !phone.contains("wine"), "{phone}");
 
-    let back_end = BackEnd::new(&site.cluster).unwrap();
+    let back_end = site.back_end();
     for (after, len) in [("", 1), ("phone", 0)] {
         let request = ExportDevicesRequest { after: after.to_owned(), ..Default::default() };
         let page = back_end.call(request, |channel, request| async move {
@@ -208,33 +196,33 @@ async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() 
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_device_that_has_lost_its_permission_gets_the_fallback_and_a_repeated_token_causes_none() {
-    let site = Site::start(1).await;
-    site.run(&format!("webhook set --fallback {}", site.receiver.url)).await;
+    let site = Wakes::start(1).await;
+    site.json(&format!("webhook set --fallback {}", site.receiver.url));
     let [muted, shared] = [Kind::Apns; 2].map(|kind| site.mock.device(kind));
-    let import = async |state: &str| {
+    let import = |state: &str| {
         let (muted, shared) = (muted.token(), shared.token());
         let text = format!(
             "id,identifier,device_type,invalid_identifier,notification_types\n\
              muted,{muted},0,{state}\nold,{shared},0,f,1\nnew,{shared},0,f,1\n"
         );
-        site.run(&format!("import {}", site.write("export.csv", &text))).await["imported"].take()
+        site.json(&format!("import {}", site.file("export.csv", &text)))["imported"].take()
     };
-    assert_eq!(import("f,1").await["added"], 2);
-    assert_eq!(import("t,0").await["removed_addresses"], 1);
-    let push = site.push("--to all --wake --fallback-after 3s").await;
-    assert_eq!(site.marked(push, 2).await["sent"], 1);
-    assert_eq!(site.handed_over(push).await, BTreeSet::from(["muted".to_owned()]));
+    assert_eq!(import("f,1")["added"], 2);
+    assert_eq!(import("t,0")["removed_addresses"], 1);
+    let push = site.notify("--to all --wake --fallback-after 3s");
+    assert_eq!(site.marked(push, 2)["sent"], 1);
+    assert_eq!(site.handed_over(push), BTreeSet::from(["muted".to_owned()]));
     assert_eq!([muted, shared].map(|device| device.received().len()), [0, 1]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_that_moves_between_ids_reaches_its_phone_once_and_causes_no_fallback() {
-    let site = Site::start(1).await;
-    site.run(&format!("webhook set --fallback {}", site.receiver.url)).await;
+    let site = Wakes::start(1).await;
+    site.json(&format!("webhook set --fallback {}", site.receiver.url));
     let phone = site.mock.device(Kind::Apns);
-    let import = async |rows: &[(&str, &str)]| {
+    let import = |rows: &[(&str, &str)]| {
         let rows = rows.iter().map(|(id, state)| {
             format!("{id},{},0,{state}\n", if *state == "f,1" { phone.token() } else { "" })
         });
@@ -242,103 +230,100 @@ async fn a_token_that_moves_between_ids_reaches_its_phone_once_and_causes_no_fal
             "id,identifier,device_type,invalid_identifier,notification_types\n{}",
             rows.collect::<String>()
         );
-        site.run(&format!("import {}", site.write("export.csv", &text))).await["imported"].take()
+        site.json(&format!("import {}", site.file("export.csv", &text)))["imported"].take()
     };
     let ids: Vec<_> = (0..1_000).map(|n| format!("gone-{n}")).collect();
     let gone = ids.iter().map(|id| (id.as_str(), "t,0"));
     let returning: Vec<_> = [("old", "f,1")].into_iter().chain(gone).chain([("new", "t,0")]).collect();
 
-    import(&[("old", "f,1")]).await;
+    import(&[("old", "f,1")]);
     for (rows, count, shown) in [(&[("new", "f,1")][..], "duplicates", 1), (&returning, "changed", 2)] {
-        assert_eq!(import(rows).await[count], 1);
-        let push = site.push("--to all --wake --fallback-after 3s").await;
-        assert_eq!(site.marked(push, 2).await["sent"], 1);
-        assert_eq!(site.handed_over(push).await, BTreeSet::new());
+        assert_eq!(import(rows)[count], 1);
+        let push = site.notify("--to all --wake --fallback-after 3s");
+        assert_eq!(site.marked(push, 2)["sent"], 1);
+        assert_eq!(site.handed_over(push), BTreeSet::new());
         assert_eq!(phone.received().len(), shown);
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_notification_that_could_wake_warns_until_the_app_wakes_by_default() {
-    let site = Site::start(1).await;
+    let site = Wakes::start(1).await;
     let device = site.mock.device(Kind::Fcm);
-    site.run("terminal register phone").await;
-    site.run(&format!("terminal address phone --fcm {} --native", device.token())).await;
+    site.json("terminal register phone");
+    site.json(&format!("terminal address phone --fcm {} --native", device.token()));
     let notification = Some(Box::new(Notification { title: "Hello".to_owned(), ..Default::default() }));
     let request =
         PushRequest { audience: Some(expression("all")), qos: 1, notification, ..Default::default() };
-    let back_end = BackEnd::new(&site.cluster).unwrap();
+    let back_end = site.back_end();
     let at_once = back_end.push(PushRequest { now_or_never: true, ..request.clone() }).await.unwrap();
     assert!(at_once.warnings.concat().contains("no native address"), "{at_once:?}");
     let silent = back_end.push(request).await.unwrap();
     assert!(silent.warnings.concat().contains("--default-wake"), "{silent:?}");
-    assert!(site.run(&format!("explain {} phone", silent.push)).await.to_string().contains("without waking"));
+    assert!(site.json(&format!("explain {} phone", silent.push)).to_string().contains("without waking"));
 
-    site.run("app update default --default-wake on").await;
-    site.push("--to all --no-wake").await;
-    let push = site.push("--to all").await;
-    assert_eq!(site.marked(push, 1).await["sent"], 1);
+    site.json("app update default --default-wake on");
+    site.notify("--to all --no-wake");
+    let push = site.notify("--to all");
+    assert_eq!(site.marked(push, 1)["sent"], 1);
     let [wake] = &device.received()[..] else { panic!("the phone was not woken once") };
     assert_eq!(wake.native()["carillon_id"], push.to_string());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn native_addresses_count_for_a_stage_and_a_breakdown_as_their_services_respond() {
-    let site = Site::start(1).await;
+    let site = Wakes::start(1).await;
     let device = site.mock.device(Kind::Apns);
-    site.run(&format!("import {}", site.write("table.csv", &format!("id,apns\nphone,{}", device.token()))))
-        .await;
-    let accepted = site.push("--to all --wake").await;
-    site.marked(accepted, 1).await;
-    assert_eq!(site.run(&format!("explain {accepted}")).await["lacking"], 0);
+    site.json(&format!("import {}", site.file("table.csv", &format!("id,apns\nphone,{}", device.token()))));
+    let accepted = site.notify("--to all --wake");
+    site.marked(accepted, 1);
+    assert_eq!(site.json(&format!("explain {accepted}"))["lacking"], 0);
 
     // A native address rejects a signal.
-    let rejected = site.push("--to all --wake-form signal --stages 99.99%/1s/90%,100%").await;
-    let is_held = async || site.run(&format!("status {rejected}")).await["release"]["phase"] == "held-low";
-    until("the push is held", is_held).await;
+    let rejected = site.notify("--to all --wake-form signal --stages 99.99%/1s/90%,100%");
+    let is_held = || site.json(&format!("status {rejected}"))["release"]["phase"] == "held-low";
+    eventually("the push is held", is_held);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recall_wakes_only_the_phones_that_can_remove_the_notification() {
-    let site = Site::start(1).await;
+    let site = Wakes::start(1).await;
     let [phone, browser, native] = [Kind::Apns, Kind::WebPush, Kind::Fcm].map(|kind| site.mock.device(kind));
-    let back_end = BackEnd::new(&site.cluster).unwrap();
+    let back_end = site.back_end();
     for (id, device) in [("phone", &phone), ("browser", &browser), ("native", &native)] {
         register(&back_end, "default", id, device).await.unwrap();
     }
-    site.run(&format!("terminal address native --fcm {} --native", native.token())).await;
-    let push = site.push("--to all --wake").await;
-    site.marked(push, 3).await;
-    let recall = site.run(&format!("recall {push} --wake")).await["recall_wake"].as_u64().unwrap();
-    assert_eq!(site.marked(recall, 1).await["audience"], 1);
+    site.json(&format!("terminal address native --fcm {} --native", native.token()));
+    let push = site.notify("--to all --wake");
+    site.marked(push, 3);
+    let recall = site.json(&format!("recall {push} --wake"))["recall_wake"].as_u64().unwrap();
+    assert_eq!(site.marked(recall, 1)["audience"], 1);
     assert_eq!(phone.received()[1].headers["apns-push-type"], "background");
 
-    site.marked(site.push("--to all --wake --label sale=1").await, 3).await;
-    site.run("recall --label sale=1 --wake").await;
+    site.marked(site.notify("--to all --wake --label sale=1"), 3);
+    site.json("recall --label sale=1 --wake");
     phone.attempted(4).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_webhook_decides_each_wake_and_a_vendors_confirmation_delivers_it() {
-    let site = Site::start(1).await;
-    let secret = site.write("secret", &format!("whsec_{}", "a".repeat(32)));
-    site.run(&format!(
+    let site = Wakes::start(1).await;
+    let secret = site.file("secret", &format!("whsec_{}", "a".repeat(32)));
+    site.json(&format!(
         "wake set webhook --url {} --channel huawei=100 --secret-file {secret}",
         site.receiver.url
-    ))
-    .await;
+    ));
     for (id, address) in [
         ("taken", "huawei:accepted"),
         ("full", "huawei:over-quota"),
         ("gone", "huawei:address-gone"),
         ("other", "vivo:a"),
     ] {
-        site.run(&format!("terminal register {id}")).await;
-        site.run(&format!("terminal address {id} --webhook {address} --native")).await;
+        site.json(&format!("terminal register {id}"));
+        site.json(&format!("terminal address {id} --webhook {address} --native"));
     }
-    let push =
-        site.push(r#"--to all --category orders --wake --wake-override webhook={"template":"7"}"#).await;
-    let status = site.marked(push, 4).await;
+    let push = site.notify(r#"--to all --category orders --wake --wake-override webhook={"template":"7"}"#);
+    let status = site.marked(push, 4);
     assert_eq!(
         status["wake"]["unwakeable_by_reason"],
         json!({ "over-quota": 1, "address-gone": 1, "no-service": 1 })
@@ -352,6 +337,6 @@ async fn a_webhook_decides_each_wake_and_a_vendors_confirmation_delivers_it() {
     });
     assert_eq!(wake, expected);
 
-    assert_eq!(site.run(&format!("wake confirm {push}/taken {push}/other")).await["known"], 1);
-    assert_eq!(site.run(&format!("status {push}")).await["delivered"], 1);
+    assert_eq!(site.json(&format!("wake confirm {push}/taken {push}/other"))["known"], 1);
+    assert_eq!(site.json(&format!("status {push}"))["delivered"], 1);
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, thread};
 
 use cluster_grpc::admin::{self, audience::Of};
-use prost_reflect::prost::Message;
+use prost_reflect::prost::Message as _;
 
 use super::{FULL, MIB, delimited, is_full, measured, method, node::Node};
 
@@ -43,7 +43,7 @@ fn with_most_tags() -> Vec<u8> {
 fn node_without_room_for_terminals() -> Node {
     let node = Node::start();
     let response = node.json(&node.admin, "PATCH /v1/apps/default", br#"{"quotas": {"terminals": 1}}"#);
-    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(response.starts_with("200 "), "{response}");
     node
 }
 
@@ -157,7 +157,7 @@ fn the_most_ids_of_the_greatest_length_are_handled_within_the_cap() {
     let ids: Vec<_> = (0..TERMINALS).map(|n| format!("{n:0256}")).collect();
     // A list of unknown ids alone is refused for that, before its size matters.
     let response = node.json(&node.admin, "POST /v1/terminals", br#"{"terminals": [{"id": "known"}]}"#);
-    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(response.starts_with("200 "), "{response}");
     let listed = ids[1..].iter().cloned().chain(["known".to_owned()]).collect();
     let audience = admin::Audience { of: Some(Of::Terminals(admin::TerminalList { ids: listed })) };
     let push = admin::PushRequest { skip_unknown: true, idempotency_key: "k".into(), ..push(audience) };

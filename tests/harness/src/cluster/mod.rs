@@ -97,21 +97,34 @@ impl Cluster {
         let dir = dir.canonicalize()?;
         let nodes = write_files(&dir, setup, network.as_ref()).await?;
         let ca = fs::read(dir.join("certs/ca.pem"))?;
-        let guard = guard::watch(&dir)?;
-        let spares = Vec::new();
-        let binary = setup.binary.clone();
-        Ok(Self {
+        let guard = guard::watch(&dir, false)?;
+        Ok(Self { ca, network, ..Self::new(nodes, setup.binary.clone(), dir, guard) })
+    }
+
+    /// Prepares one node that runs `carillon dev --anonymous`, whose API has no TLS.
+    pub(crate) fn prepare_dev(dir: &Path) -> Result<Self> {
+        let binary = find_binary()?;
+        let mut node = Node::new(1, true, &binary, dir)?;
+        node.is_dev = true;
+        // The node may be in a static, which is never dropped.
+        let guard = guard::watch(dir, env::var_os("CONFORMANCE_KEEP").is_none())?;
+        Ok(Self::new(vec![node], binary, dir.to_owned(), guard))
+    }
+
+    fn new(nodes: Vec<Node>, binary: PathBuf, dir: PathBuf, guard: Child) -> Self {
+        let (spares, ca, admin_token) = Default::default();
+        Self {
             nodes,
             spares,
             founder: 1,
-            admin_token: String::new(),
+            admin_token,
             send_token: None,
             ca,
-            network,
+            network: None,
             binary,
             dir,
             _guard: guard,
-        })
+        }
     }
 
     /// Prepares, starts and bootstraps a cluster, and waits until all nodes are ready.
@@ -125,7 +138,7 @@ impl Cluster {
     pub async fn begin(&mut self, binary: &Path) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::start)?;
         self.wait_all("/livez", LIVE_LIMIT).await?;
-        self.found(binary).await?;
+        self.bootstrap(binary).await?;
         self.wait_ready().await
     }
 
@@ -156,7 +169,7 @@ impl Cluster {
         if let Some((_, pem)) = self.machines().find_map(|other| other.mqtt_tls.clone()) {
             node.mqtt_tls = Some((Ports::allocate()?.mqtt, pem));
         }
-        equip(&node, &Addresses::of(self.machines()), &self.authority(), setup).await?;
+        write_node_files(&node, &Addresses::of(self.machines()), &self.authority(), setup).await?;
         if self.nodes.iter().any(|node| node.its_machine().is_ok()) {
             node.equip()?;
         }
@@ -231,7 +244,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn found(&mut self, binary: &Path) -> Result<()> {
+    async fn bootstrap(&mut self, binary: &Path) -> Result<()> {
         // A node is live before its API listens.
         self.nodes[0].wait_listening(LIVE_LIMIT).await?;
         let certs = self.dir.join("certs");
@@ -289,7 +302,7 @@ async fn write_files(dir: &Path, setup: &Setup<'_>, network: Option<&Network>) -
         .collect::<Result<_>>()?;
     let addresses = Addresses::of(&nodes);
     for node in &nodes {
-        equip(node, &addresses, &certs, setup).await?;
+        write_node_files(node, &addresses, &certs, setup).await?;
     }
     Ok(nodes)
 }
@@ -297,13 +310,13 @@ async fn write_files(dir: &Path, setup: &Setup<'_>, network: Option<&Network>) -
 fn new_node(id: u64, control: bool, binary: &Path, dir: &Path, network: Option<&Network>) -> Result<Node> {
     let mut node = Node::new(id, control, binary, dir)?;
     if let Some(network) = network {
-        node.place(network.join(id)?);
+        node.set_place(network.join(id)?);
     }
     Ok(node)
 }
 
 /// Writes a node's certificate and config.
-async fn equip(node: &Node, addresses: &Addresses, certs: &Path, setup: &Setup<'_>) -> Result<()> {
+async fn write_node_files(node: &Node, addresses: &Addresses, certs: &Path, setup: &Setup<'_>) -> Result<()> {
     certify(&setup.binary, node, certs).await?;
     addresses.configure(node, certs, setup)
 }

@@ -13,7 +13,6 @@ use anyhow::{Context, Result, bail};
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     process::{Child, Command},
     time::{sleep, timeout},
@@ -21,6 +20,7 @@ use tokio::{
 
 use super::{LIVE_LIMIT, READY_LIMIT, ports::Ports, run};
 use crate::{
+    http::{Request, Response},
     machine::{Loss, Machine, Trouble},
     network::Place,
 };
@@ -50,6 +50,8 @@ pub struct Node {
     pub environment: &'static [(&'static str, &'static str)],
     /// The port of a listener for MQTT over TLS, and the file with its certificate and key.
     pub mqtt_tls: Option<(u16, PathBuf)>,
+    /// Whether the node runs `carillon dev --anonymous`, which needs no config.
+    pub(super) is_dev: bool,
     binary: PathBuf,
     dir: PathBuf,
     process: Option<Child>,
@@ -86,6 +88,7 @@ impl Node {
             unreleased_config: None,
             environment: &[],
             mqtt_tls: None,
+            is_dev: false,
             binary: binary.to_owned(),
             dir,
             process: None,
@@ -97,7 +100,7 @@ impl Node {
     }
 
     /// Assigns a network namespace. Call this before writing the config.
-    pub(super) fn place(&mut self, place: Place) {
+    pub(super) fn set_place(&mut self, place: Place) {
         self.place = Some(place);
     }
 
@@ -238,8 +241,22 @@ key = "{own}/node.key"
 
     /// Undoes [`Node::add_config`].
     pub fn remove_config(&self, text: &str) -> Result<()> {
+        self.edit_config(text, "")
+    }
+
+    /// Replaces text in the config.
+    pub fn edit_config(&self, old: &str, new: &str) -> Result<()> {
         let path = self.dir.join("carillon.toml");
-        fs::write(&path, fs::read_to_string(&path)?.replace(text, "")).context("write a node's config")
+        fs::write(&path, fs::read_to_string(&path)?.replace(old, new)).context("write a node's config")
+    }
+
+    /// Adds lines to a section of the config, and the section if it is missing.
+    pub fn configure(&self, section: &str, lines: &str) -> Result<()> {
+        let header = format!("[{section}]\n");
+        if !fs::read_to_string(self.dir.join("carillon.toml"))?.contains(&header) {
+            self.add_config(&format!("\n{header}"))?;
+        }
+        self.edit_config(&header, &format!("{header}{lines}\n"))
     }
 
     /// Gives the node a simulated machine, whose disk and clock faults apply from its next start.
@@ -332,10 +349,7 @@ key = "{own}/node.key"
             ]
         });
         let child = self
-            .program()
-            .arg("node")
-            .arg("--config")
-            .arg(self.dir.join("carillon.toml"))
+            .server()
             .envs(self.machine.iter().flat_map(Machine::environment))
             .envs(self.environment.iter().copied())
             .envs(tls)
@@ -350,10 +364,32 @@ key = "{own}/node.key"
         Ok(())
     }
 
+    /// Returns the command that runs the node.
+    fn server(&self) -> Command {
+        let mut command = self.program();
+        if !self.is_dev {
+            command.args(["node", "--config"]).arg(self.dir.join("carillon.toml"));
+            return command;
+        }
+        command.args(["dev", "--anonymous", "--log-level", "info", "--data-dir"]).arg(self.data_dir());
+        let Ports { mqtt, ws, api, http, link } = self.ports;
+        for (flag, port) in
+            [("--mqtt", mqtt), ("--ws", ws), ("--api", api), ("--http", http), ("--link", link)]
+        {
+            command.args([flag, &Self::address(port)]);
+        }
+        command.env("CARILLON_CONTEXTS", self.dir.join("contexts.toml"));
+        command
+    }
+
+    /// Returns the id of the process.
+    pub fn pid(&self) -> Result<u32> {
+        self.process.as_ref().and_then(Child::id).context("the process is gone")
+    }
+
     /// Returns the CPU time of the process, including threads that have exited, in steps of 10 ms.
     pub fn cpu(&self) -> Result<Duration> {
-        let pid = self.process.as_ref().and_then(Child::id).context("the process is gone")?;
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid()?))?;
         let ticks = stat.rsplit(") ").next().unwrap_or_default().split(' ').skip(11).take(2);
         Ok(Duration::from_millis(10 * ticks.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
     }
@@ -460,14 +496,20 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// Returns the HTTP response for `path`, including the status line and headers.
+    /// Returns the status line and the body of the response for `path`.
     pub async fn page(&self, path: &str) -> Result<String> {
-        get(self.at(self.ports.http), path).await
+        let response = self.get(path).await?;
+        Ok(format!("HTTP/1.1 {}\r\n\r\n{}", response.status(), response.text()))
+    }
+
+    async fn get(&self, path: &str) -> Result<Response> {
+        // The client's state would make every caller's future large.
+        Box::pin(Request::new(&format!("GET {path}")).send(self.at(self.ports.http), None)).await
     }
 
     /// Returns the value of a series (a name with its labels) in `/metrics`, or 0 if it is absent.
     pub async fn metric(&self, series: &str) -> Result<f64> {
-        let page = get(self.at(self.ports.http), "/metrics").await?;
+        let page = self.get("/metrics").await?.text();
         let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         value.map_or(Ok(0.0), |value| value.trim().parse().context("a metric's value is not a number"))
     }
@@ -478,9 +520,9 @@ key = "{own}/node.key"
         let mut last = String::from("no answer");
         while Instant::now() < deadline {
             self.check_alive()?;
-            match timeout(Duration::from_secs(2), get(self.at(self.ports.http), path)).await {
-                Ok(Ok(answer)) if answer.starts_with("HTTP/1.1 200") => return Ok(()),
-                Ok(Ok(answer)) => last = answer,
+            match timeout(Duration::from_secs(2), self.get(path)).await {
+                Ok(Ok(response)) if response.status() == 200 => return Ok(()),
+                Ok(Ok(response)) => last = format!("{response:?}"),
                 Ok(Err(error)) => last = error.to_string(),
                 Err(_) => "no response within 2 s".clone_into(&mut last),
             }
@@ -495,14 +537,4 @@ fn signal(child: &Child, signal: Signal) -> Result<()> {
     let pid =
         child.id().and_then(|pid| Pid::from_raw(pid.try_into().ok()?)).context("the process is gone")?;
     kill_process(pid, signal).context("signal a node")
-}
-
-async fn get(address: SocketAddrV4, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    // This limit exceeds every page, including `/metrics`.
-    stream.take(1024 * 1024).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
 }

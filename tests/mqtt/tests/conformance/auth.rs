@@ -17,7 +17,7 @@ fn data(token: &str) -> property::Property {
 /// A terminal that logged in by the method.
 fn authenticated() -> (Client, String) {
     let terminal = unique("auth");
-    let connect = Connect::new(V5, &terminal).with(method(METHOD)).with(data(&credential(&terminal)));
+    let connect = Connect::new(V5, &terminal).with(method(METHOD)).with(data(&dev().credential(&terminal)));
     let (client, answer) = Client::open_with(mqtt(), &connect);
     assert_eq!(answer.properties.text(id::AUTH_METHOD), Some(METHOD), "[MQTT-4.12.0-5]");
     (client, terminal)
@@ -61,7 +61,7 @@ fn a_credential_is_refreshed_without_reconnecting() {
     let topic = unique("goes-on");
     client.subscribe(&topic, 1);
     for _ in 0..2 {
-        client.send(&build::auth(0x19, &[method(METHOD), data(&credential(&terminal))]));
+        client.send(&build::auth(0x19, &[method(METHOD), data(&dev().credential(&terminal))]));
         let Packet::Auth(End { reason, properties }) = client.receive() else { panic!("AUTH expected") };
         assert_eq!((reason, properties.text(id::AUTH_METHOD)), (0, Some(METHOD)));
     }
@@ -77,7 +77,7 @@ fn a_refresh_that_fails_ends_the_connection() {
     client.is_thrown_out(&[0x87, 0x82]);
     // Somebody else's credential is no refresh either.
     let (mut client, _) = authenticated();
-    client.send(&build::auth(0x19, &[method(METHOD), data(&credential(&unique("other")))]));
+    client.send(&build::auth(0x19, &[method(METHOD), data(&dev().credential(&unique("other")))]));
     client.is_thrown_out(&[0x87]);
 }
 
@@ -85,7 +85,7 @@ fn a_refresh_that_fails_ends_the_connection() {
 #[test]
 fn a_refresh_by_another_method_ends_the_connection() {
     let (mut client, terminal) = authenticated();
-    client.send(&build::auth(0x19, &[method("OTHER"), data(&credential(&terminal))]));
+    client.send(&build::auth(0x19, &[method("OTHER"), data(&dev().credential(&terminal))]));
     client.is_thrown_out(&[0x82, 0x87, 0x8C]);
 }
 
@@ -101,7 +101,7 @@ fn auth_without_a_method_in_connect_is_a_protocol_error() {
 #[test]
 fn a_continuation_that_nobody_asked_for_is_a_protocol_error() {
     let (mut client, terminal) = authenticated();
-    client.send(&build::auth(0x18, &[method(METHOD), data(&credential(&terminal))]));
+    client.send(&build::auth(0x18, &[method(METHOD), data(&dev().credential(&terminal))]));
     client.is_thrown_out(&[0x82]);
 }
 

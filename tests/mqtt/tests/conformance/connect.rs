@@ -109,7 +109,7 @@ fn fields_are_there_exactly_when_their_flags_say_so() {
 fn a_password_without_a_user_name_is_a_violation_in_3_1_1_only() {
     refused_as_malformed(&Connect { password: Some("x".into()), ..Connect::new(V311, &unique("c")) });
     let terminal = unique("password-only");
-    let password = Some(credential(&terminal).into());
+    let password = Some(dev().credential(&terminal).into());
     Client::open_with(mqtt(), &Connect { password, ..Connect::new(V5, &terminal) });
 }
 
@@ -129,7 +129,7 @@ fn wrong_credentials_are_refused_and_the_connection_closed() {
 fn a_credential_opens_the_terminal_it_names_and_no_other() {
     for (version, refusals) in [(V311, [2, 5]), (V5, [0x85, 0x87])] {
         let terminal = unique("named");
-        let token = credential(&terminal);
+        let token = dev().credential(&terminal);
         Client::open_with(mqtt(), &Connect::new(version, &terminal).login("default", &token));
         let other = Connect::new(version, &unique("other")).login("default", &token);
         let (mut client, answer) = Client::ask(mqtt(), &other);

@@ -2,14 +2,14 @@
 
 use std::{net::SocketAddr, sync::LazyLock};
 
-use harness::{packet, server::Server};
+use harness::{packet, site::Site};
 
 use crate::conformance::prelude::*;
 
 fn address() -> SocketAddr {
-    static SERVER: LazyLock<Server> =
-        LazyLock::new(|| Server::start_with(&[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true")]));
-    SERVER.mqtt
+    static SERVER: LazyLock<Site> =
+        LazyLock::new(|| Site::start_dev(&[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true")]));
+    SERVER.mqtt(1)
 }
 
 /// Subscribes to up to three filters that match `TOPIC/x`, with these options and the identifiers from 1.

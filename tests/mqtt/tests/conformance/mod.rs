@@ -47,7 +47,7 @@ mod prelude {
         client::Client,
         packet::{PUBACK, PUBCOMP, PUBREC, PUBREL, Packet},
         property::{self, Properties, id},
-        server::{credential, credential_with, mqtt},
+        site::dev,
         unique,
     };
 
@@ -59,6 +59,16 @@ mod prelude {
     pub(crate) const ONLY_NEW: u8 = 0x10;
     /// Retain Handling 2.
     pub(crate) const NO_RETAINED: u8 = 0x20;
+
+    /// Returns the MQTT address of the shared node.
+    pub(crate) fn mqtt() -> std::net::SocketAddr {
+        dev().mqtt(1)
+    }
+
+    /// Issues a credential with options of `carillon terminal credential`.
+    pub(crate) fn credential_with(terminal: &str, options: &[&str]) -> String {
+        dev().issue(&[&["terminal", "credential", terminal], options].concat())
+    }
 
     /// A clean session.
     pub(crate) fn open(version: Version) -> Client {

@@ -1,6 +1,6 @@
 //! Tests client behaviour that other brokers accept.
 
-use harness::{eventually, server::server};
+use harness::eventually;
 
 use crate::conformance::prelude::*;
 
@@ -16,8 +16,7 @@ fn a_session_has_thousands_of_subscriptions_and_goes_on_with_all() {
         assert_eq!(suback.reasons, [1; 500]);
     }
     client.bye();
-    let listed =
-        server().command(&["terminal", "subscriptions", std::str::from_utf8(&connect.id).expect("text")]);
+    let listed = dev().ok(&["terminal", "subscriptions", std::str::from_utf8(&connect.id).expect("text")]);
     assert_eq!(listed.lines().count(), 1 + filters.len());
     let mut client = Client::open_with(mqtt(), &connect).0;
     let first: Vec<_> = filters[..500].iter().map(String::as_str).collect();
@@ -33,12 +32,12 @@ fn a_session_has_thousands_of_subscriptions_and_goes_on_with_all() {
 #[test]
 fn what_is_over_the_quota_of_its_app_is_refused_filter_by_filter() {
     let app = unique("few");
-    server().command(&["app", "create", &app, "--subscriptions", "2"]);
+    dev().ok(&["app", "create", &app, "--subscriptions", "2"]);
     let connect = Connect::new(V5, "tv").login(&app, &credential_with("tv", &["--app", &app]));
     let mut client = Client::open_with(mqtt(), &connect).0;
     let asked = [("a", 1), ("b", 0), ("c", 1), ("a", 2)];
     assert_eq!(client.subscribe_all(&asked, &[]).reasons, [1, 0, 0x97, 2]);
-    server().command(&["app", "update", &app, "--subscriptions", "0"]);
+    dev().ok(&["app", "update", &app, "--subscriptions", "0"]);
     eventually("it may have more", || client.subscribe("c", 1) == 1);
 }
 

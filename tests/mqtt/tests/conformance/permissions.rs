@@ -93,7 +93,7 @@ fn a_fresh_credential_takes_subscriptions_back() {
     let jwt = |token: &str| {
         [property::text(id::AUTH_METHOD, "JWT"), property::binary(id::AUTH_DATA, token.as_bytes())]
     };
-    let [method, data] = jwt(&credential(&terminal));
+    let [method, data] = jwt(&dev().credential(&terminal));
     let (mut client, _) = Client::open_with(mqtt(), &Connect::new(V5, &terminal).with(method).with(data));
     let (kept, taken) = (unique("kept"), unique("taken"));
     client.subscribe(&kept, 1);

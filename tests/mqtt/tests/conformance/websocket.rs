@@ -1,8 +1,7 @@
 //! Chapter 6 of both versions: MQTT over WebSocket.
 
 use harness::{
-    client::Stream,
-    server::server,
+    client::Stream as _,
     websocket::{BINARY, CONTINUATION, PING, TEXT, WebSocket},
 };
 
@@ -12,14 +11,14 @@ use crate::conformance::prelude::*;
 type Way<'a> = dyn Fn(&mut WebSocket) -> std::io::Result<()> + 'a;
 
 fn ws() -> WebSocket {
-    WebSocket::open(server().ws)
+    WebSocket::open(dev().ws(1))
 }
 
 // [MQTT-6.0.0-3], [MQTT-6.0.0-4], 3.1.1 [MQTT-6.0.0-3], [MQTT-6.0.0-4].
 #[test]
 fn the_subprotocol_is_mqtt() {
     for offered in ["mqtt", "other, mqtt", "mqtt, other"] {
-        let (head, socket) = WebSocket::ask(server().ws, "/mqtt", offered);
+        let (head, socket) = WebSocket::ask(dev().ws(1), "/mqtt", offered);
         assert!(socket.is_some(), "{head}");
         assert!(head.to_ascii_lowercase().contains("\r\nsec-websocket-protocol: mqtt\r\n"), "{head}");
     }
@@ -28,7 +27,7 @@ fn the_subprotocol_is_mqtt() {
 #[test]
 fn another_path_or_subprotocol_is_no_door() {
     for (path, offered) in [("/", "mqtt"), ("/other", "mqtt"), ("/mqtt", "other")] {
-        let (head, socket) = WebSocket::ask(server().ws, path, offered);
+        let (head, socket) = WebSocket::ask(dev().ws(1), path, offered);
         assert!(socket.is_none() && head.starts_with("HTTP/1.1 4"), "{path} {offered}: {head}");
     }
 }

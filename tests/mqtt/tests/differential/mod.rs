@@ -31,12 +31,7 @@ use std::{
     thread,
 };
 
-use harness::{
-    cluster::{Cluster, Listeners},
-    nodes::Nodes,
-    server::{mqtt, scratch},
-};
-use tokio::runtime::Runtime;
+use harness::site::{Site, dev};
 
 use crate::differential::{compare::compare, mosquitto::Mosquitto, play::Broker, shrink::shrink};
 
@@ -47,18 +42,15 @@ const DIFFERENCES_MAX: usize = 5;
 
 #[test]
 fn clients_of_one_node_observe_what_clients_of_mosquitto_do() {
-    agrees_with_mosquitto(Broker { name: "one node", nodes: vec![mqtt()], adjusted: Vec::new() });
+    agrees_with_mosquitto(Broker { name: "one node", nodes: vec![dev().mqtt(1)], adjusted: Vec::new() });
 }
 
 #[test]
 fn clients_of_three_nodes_observe_what_clients_of_mosquitto_do() {
-    let (runtime, dir) = (Runtime::new().unwrap(), scratch("differential"));
-    let listeners = Listeners { anonymous: true, websocket: false };
-    let cluster = runtime.block_on(Cluster::start_with(&dir, 3, 0, listeners)).unwrap();
-    let cluster = Nodes::of(runtime, cluster, dir);
+    let mut site = Site::with(3, 0).anonymous().start();
     // This waits until every node accepts clients.
-    cluster.alone().heal();
-    let nodes = (1..=3).map(|id| cluster.mqtt(id)).collect();
+    site.heal();
+    let nodes = (1..=3).map(|id| site.mqtt(id)).collect();
     agrees_with_mosquitto(Broker { name: "three nodes", nodes, adjusted: Vec::new() });
 }
 

@@ -2,11 +2,11 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpStream},
-    process::{Child, Command, Stdio},
+    net::SocketAddr,
+    process::{Command, Stdio},
 };
 
-use harness::{cluster::Ports, eventually};
+use harness::{cluster::Ports, process::Process};
 use tempfile::TempDir;
 
 use crate::differential::{intended::LIST, play::Broker};
@@ -17,7 +17,7 @@ const SETTINGS: &str = "user root\nallow_anonymous true\nset_tcp_nodelay true\nm
 
 pub(crate) struct Mosquitto {
     address: SocketAddr,
-    process: Child,
+    _process: Process,
     _dir: TempDir,
 }
 
@@ -26,26 +26,14 @@ impl Mosquitto {
         let (dir, port) = (TempDir::new().expect("a directory"), Ports::allocate().expect("ports").mqtt);
         let config = dir.path().join("mosquitto.conf");
         fs::write(&config, format!("listener {port} 127.0.0.1\n{SETTINGS}")).expect("write");
-        let mut command = Command::new("mosquitto");
-        command
-            .env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").expect("PATH")))
-            .stderr(Stdio::null());
-        let process = command.arg("-c").arg(config).spawn().expect("mosquitto: run scripts/setup.sh");
-        let mosquitto = Self { address: SocketAddr::from(([127, 0, 0, 1], port)), process, _dir: dir };
-        eventually("mosquitto listens", || TcpStream::connect(mosquitto.address).is_ok());
-        mosquitto
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let process =
+            Process::serve(Command::new("mosquitto").arg("-c").arg(config).stderr(Stdio::null()), address);
+        Self { address, _process: process, _dir: dir }
     }
 
     /// With all intended differences made up for.
     pub(crate) fn broker(&self) -> Broker {
         Broker { name: "mosquitto", nodes: vec![self.address], adjusted: LIST.map(|(one, _)| one).to_vec() }
-    }
-}
-
-impl Drop for Mosquitto {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

@@ -9,9 +9,9 @@ pub(super) fn expect_loss(site: &Site, kind: &str, count: u64) {
         let mut losses = listed["bridges"][0]["losses"].as_array().expect("losses").iter();
         losses.any(|loss| loss["kind"] == kind && loss["count"] == count)
     });
-    assert!(site.text("bridge list").contains(&format!(": {count}.")));
+    assert!(site.ok("bridge list").contains(&format!(": {count}.")));
     eventually("doctor warns of them", || {
-        let report: Value = serde_json::from_slice(&site.nodes.run(&["doctor", "--json"]).stdout).unwrap();
+        let report: Value = serde_json::from_slice(&site.run("doctor --json").stdout).unwrap();
         report["findings"].as_array().unwrap().iter().any(|it| {
             it["code"] == "bridge-loss" && it["what"].as_str().unwrap().contains(&format!(": {count}, "))
         })
@@ -20,45 +20,44 @@ pub(super) fn expect_loss(site: &Site, kind: &str, count: u64) {
 
 #[test]
 fn a_lost_session_is_counted_also_after_the_cluster_has_restarted() {
-    let site = Site::new();
+    let mut site = fleet();
     let mut old = Mosquitto::start(&site);
     old.bridge(&site, "--both #");
     assert_eq!(site.json("bridge list")["bridges"][0]["losses"], json!([]));
     old.kill();
     old.start_again();
     expect_loss(&site, "session", 1);
-    let mut nodes = site.nodes.alone();
-    nodes.kill(EDGE);
-    nodes.kill(CONTROL);
+    site.kill(EDGE);
+    site.kill(CONTROL);
     old.kill();
     old.start_again();
-    drop(nodes);
+    site.heal();
     expect_loss(&site, "session", 2);
 }
 
 #[test]
 fn messages_dropped_while_the_other_broker_is_down_are_counted() {
-    let site = Site::new();
+    let site = fleet();
     let mut old = Mosquitto::start(&site);
     old.bridge(&site, "--out #");
     old.stop();
     eventually("the bridge is down", || site.json("bridge list")["bridges"][0]["connected"] == false);
     for _ in 0..2 {
-        site.push("topic", "brief", &["--ttl", "1s"]);
+        site.push("topic", &["--topic", "news", "--payload", "brief", "--ttl", "1s"]);
     }
     expect_loss(&site, "expired", 2);
-    site.text("cluster settings --owed-per-terminal-max 5");
-    let mut sender = site.open(EDGE, &site.terminal("a"));
+    site.ok("cluster settings --owed-per-terminal-max 5");
+    let mut sender = site.open(EDGE, &site.login("a"));
     (0..8).for_each(|_| assert!(sender.publish("a", "many", 1) < 0x80));
     expect_loss(&site, "over-quota", 3);
 }
 
 #[test]
 fn an_answer_with_the_mark_and_a_lost_retain_flag_are_counted() {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::with(&site, "retain_available false\n");
     old.bridge(&site, "--both #");
-    let (mut there, mut here) = (subscriber(old.open(&office("a"))), site.open(EDGE, &site.terminal("a")));
+    let (mut there, mut here) = (subscriber(old.open(&office("a"))), site.open(EDGE, &site.login("a")));
     for _ in 0..2 {
         here.retain("request", "kept", 1);
     }

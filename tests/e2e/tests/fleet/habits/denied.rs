@@ -3,6 +3,7 @@
 use harness::{
     Version,
     build::{Publish, Will},
+    wait_for,
 };
 
 use super::*;
@@ -13,26 +14,24 @@ const TOPICS: [&str; 3] = ["discovery", "$SYS/x", "$share/a/b"];
 pub(super) fn check(site: &Site, edge: u64) {
     // With a limit of 0, mosquitto takes every denied message for an exceeded quota, and disconnects.
     let old = Mosquitto::with(site, "max_queued_messages 1000\n");
-    site.text(&format!("import {}", old.file("passwd")));
-    site.nodes.command(&["login", "rules", "set", "allow all devices/{terminal}/#"]);
-    site.text("login add passwd");
+    site.ok(&format!("import {}", old.file("passwd")));
+    site.ok(&["login", "rules", "set", "allow all devices/{terminal}/#"]);
+    site.ok("login add passwd");
     let mut early = site.open(edge, &Connect::new(V311, "early").login("fleet", "pw"));
     the_default_disconnects(site, edge);
 
     let import = format!("import {} {}", old.file("passwd"), old.file("acl"));
-    assert!(site.text(&format!("{import} --dry-run")).contains("would get --denied-publish drop"));
+    assert!(site.ok(&format!("{import} --dry-run")).contains("would get --denied-publish drop"));
     assert_eq!(site.json("app get default")["denied_publish"], "disconnect");
-    assert!(site.text(&import).contains("now has --denied-publish drop"));
+    assert!(site.ok(&import).contains("now has --denied-publish drop"));
     assert_eq!(site.json("app get default")["denied_publish"], "drop");
     assert_eq!(site.json("app create other")["denied_publish"], "disconnect");
 
     // A denied will is let in once the edge has the setting.
     site.open(edge, &with_will(V5)).bye();
-    let mut watcher = None;
-    eventually("the edge has the new rules", || {
+    let mut watcher = wait_for("the edge has the new rules", || {
         let mut client = site.open(edge, &device("watcher", "office", "pw"));
-        watcher = (client.subscribe("#", 1) == 1).then_some(client);
-        watcher.is_some()
+        (client.subscribe("#", 1) == 1).then_some(client)
     });
     for version in VERSIONS {
         let [mut here, mut there] = [site.open(edge, &with_will(version)), old.open(&with_will(version))];
@@ -41,16 +40,14 @@ pub(super) fn check(site: &Site, edge: u64) {
     }
     assert_eq!(early.publish("discovery", "", 1), 0, "a connection follows the setting");
     assert_eq!(early.publish("devices/early/up", "end", 1), 0);
-    assert_eq!(watcher.unwrap().texts_until("end"), [""; 0]);
+    assert_eq!(watcher.texts_until("end"), [""; 0]);
     // Nine messages and a will of each version, the first will, and that of `early`.
     eventually("all are counted", || counted(site, edge, "drop") == 32);
-    let log = site.nodes.steady().nodes[edge as usize - 1].log().unwrap();
+    let log = site.log(edge);
     assert!((1..32).contains(&log.matches("may not publish to this topic").count()), "{log}");
 
-    site.text("app update default --denied-publish disconnect");
-    eventually("the edge has the setting", || {
-        Client::ask(site.nodes.mqtt(edge), &with_will(V5)).1.reason != 0
-    });
+    site.ok("app update default --denied-publish disconnect");
+    eventually("the edge has the setting", || site.connack(edge, &with_will(V5)) != 0);
     the_default_disconnects(site, edge);
 }
 
@@ -67,7 +64,7 @@ fn the_default_disconnects(site: &Site, edge: u64) {
             plug.is_thrown_out(&[NOT_AUTHORIZED]);
         }
     }
-    assert_eq!(Client::ask(site.nodes.mqtt(edge), &with_will(V5)).1.reason, NOT_AUTHORIZED);
+    assert_eq!(site.connack(edge, &with_will(V5)), NOT_AUTHORIZED);
     eventually("all are counted", || counted(site, edge, "disconnect") >= before + 9);
 }
 
@@ -88,6 +85,5 @@ fn answers(client: &mut Client) -> [[u8; 3]; 3] {
 
 fn counted(site: &Site, edge: u64, setting: &str) -> u64 {
     let series = format!("carillon_edge_publishes_denied_total{{setting=\"{setting}\"}}");
-    let (runtime, cluster) = (Runtime::new().unwrap(), site.nodes.steady());
-    runtime.block_on(cluster.nodes[edge as usize - 1].metric(&series)).map_or(0, |count| count as u64)
+    site.metric(edge, &series).map_or(0, |count| count as u64)
 }

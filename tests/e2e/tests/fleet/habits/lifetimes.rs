@@ -11,33 +11,33 @@ const DAY_MS: u64 = 24 * 3_600_000;
 const SESSION_DAYS: u64 = 366;
 
 pub(super) fn check(site: &Site, edge: u64) {
-    let mut away = site.open(edge, &site.terminal("away").lasting());
+    let mut away = site.open(edge, &site.login("away").lasting());
     away.subscribe("news", 1);
     away.bye();
     assert_eq!(kept_days(site, edge), [SESSION_DAYS; 3]);
-    assert_eq!(days_left(site, site.push("terminal:away", "push", &[]), "away"), 1, "as before");
+    assert_eq!(days_left(site, site.push_news("terminal:away", "push"), "away"), 1, "as before");
     an_imported_message_lasts_as_long(site);
 
     // The same value as before, but now the operator's.
     assert_eq!(site.json("cluster settings --ttl-default 1d")["publish_ttl_ms"], DAY_MS);
-    site.text("cluster settings --ttl-default 2d");
+    site.ok("cluster settings --ttl-default 2d");
     assert_eq!(kept_days(site, edge), [2; 3]);
-    site.text("cluster settings --publish-ttl 1d");
+    site.ok("cluster settings --publish-ttl 1d");
     assert_eq!(kept_days(site, edge), [1; 3]);
-    assert!(site.refused("cluster settings --publish-ttl 29d").contains("push.ttl_max"));
+    site.refuses("cluster settings --publish-ttl 29d", "push.ttl_max");
     assert_eq!(site.json("cluster settings --publish-ttl session")["publish_ttl_ms"], 0);
     assert_eq!(kept_days(site, edge), [SESSION_DAYS; 3]);
 
     let first = last_push(site) + 1;
-    site.open(edge, &site.terminal("sensor")).publish("news", "last", 1);
-    site.open(edge, &site.terminal("away"));
-    eventually("it ends with the session", || site.nodes.count(first, "dropped") == 1);
+    site.open(edge, &site.login("sensor")).publish("news", "last", 1);
+    site.open(edge, &site.login("away"));
+    eventually("it ends with the session", || site.count(first, "dropped") == 1);
 }
 
 /// Of a PUBLISH with QoS 1, one with QoS 2, and a will.
 fn kept_days(site: &Site, edge: u64) -> [u64; 3] {
     let before = last_push(site);
-    let mut sensor = site.open(edge, &site.terminal("sensor").will(Will::new("news", "gone").qos(1)));
+    let mut sensor = site.open(edge, &site.login("sensor").will(Will::new("news", "gone").qos(1)));
     assert_eq!([1, 2].map(|qos| sensor.publish("news", "open", qos)), [0, 0]);
     sensor.hang_up();
     eventually("the will is published", || last_push(site) == before + 3);
@@ -55,7 +55,7 @@ fn an_imported_message_lasts_as_long(site: &Site) {
 }
 
 fn last_push(site: &Site) -> u64 {
-    let newest = site.text("pushes --limit 1 --json");
+    let newest = site.ok("pushes --limit 1 --json");
     newest.lines().next().map_or(0, |line| harness::answer::number(line, "push"))
 }
 

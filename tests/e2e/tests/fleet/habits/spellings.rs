@@ -18,18 +18,18 @@ pub(super) fn check(site: &Site) {
     register("other", "Viet");
 
     for (at, spelling) in ALL.into_iter().enumerate() {
-        site.text(&format!("opt-out add --alias {spelling}"));
+        site.ok(&format!("opt-out add --alias {spelling}"));
         assert_eq!(opted_out(), 3, "{spelling:?}");
         for later in ALL {
             register("later", later);
             assert_eq!(opted_out(), 4, "{spelling:?} and {later:?}");
             register("later", "somebody");
         }
-        assert_eq!(site.nodes.count(site.push("all", "offer", &[]), "dropped"), 3);
-        site.text(&format!("opt-out remove --alias {}", ALL[(at + 1) % ALL.len()]));
+        assert_eq!(site.count(site.push_news("all", "offer"), "dropped"), 3);
+        site.ok(&format!("opt-out remove --alias {}", ALL[(at + 1) % ALL.len()]));
         assert_eq!(opted_out(), 0, "{spelling:?}");
     }
-    assert_eq!(site.meant(&format!("alias:{COMPOSED}")), "composed", "they may be different users");
+    assert_eq!(terminals_in(site, &format!("alias:{COMPOSED}")), "composed", "they may be different users");
     others_are_warned_of(site);
 }
 
@@ -54,8 +54,5 @@ fn others_are_warned_of(site: &Site) {
 
 /// What a command that succeeds writes beside its output.
 fn warnings(site: &Site, line: &str) -> String {
-    let output = site.nodes.run(&line.split(' ').collect::<Vec<_>>());
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{line}: {text}");
-    text
+    site.exits(0, line).1
 }

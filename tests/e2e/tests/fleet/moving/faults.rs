@@ -8,7 +8,7 @@
 
 use std::process::Output;
 
-use harness::nodes::Alone;
+use harness::site::Cli;
 
 use super::{line::Line, publisher::Publisher, *};
 
@@ -20,18 +20,6 @@ const AT_ONCE: usize = 10;
 /// Only an edge, and never killed: moved devices and the command line use it.
 const STEADY: u64 = 4;
 
-fn three_control_nodes() -> Site {
-    let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("move")));
-    let cluster = runtime.block_on(Cluster::start_with(&dir, 3, 1, Listeners::default())).unwrap();
-    let site = Site { nodes: Nodes::of(runtime, cluster, dir.clone()), dir, tls_port: 0 };
-    eventually("the cluster has its level", || site.nodes.run(&["login", "list"]).status.success());
-    site
-}
-
-fn in_an_hour() -> String {
-    (jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1)).to_string()
-}
-
 #[derive(Clone, Copy, Debug)]
 enum Victim {
     EdgeOfBridge,
@@ -40,8 +28,7 @@ enum Victim {
 }
 
 struct Move<'a> {
-    site: &'a Site,
-    nodes: Alone<'a>,
+    site: Site,
     old: Mosquitto,
     line: Line,
     devices: Vec<Device>,
@@ -56,21 +43,21 @@ struct Move<'a> {
 impl Move<'_> {
     /// Step 4.
     fn slice(&mut self, slice: &str, victim: Victim) {
-        let meant = self.site.meant(slice);
+        let meant = terminals_in(&self.site, slice);
         let members: Vec<_> =
             (0..DEVICES).filter(|n| meant.split(' ').any(|id| id == self.devices[*n].id)).collect();
         members.iter().filter_map(|n| self.devices[*n].client.take()).for_each(Client::hang_up);
         for _ in 0..2 {
             // First, so that the second file has only what the first import has waited for.
             self.line.block();
-            self.nodes.heal();
+            self.site.heal();
             let output = self.import_and_kill(slice, &members, victim);
             if !output.status.success() {
                 self.repeat(slice, &String::from_utf8_lossy(&output.stderr));
             }
         }
-        self.nodes.heal();
-        let address = self.site.nodes.mqtt(STEADY);
+        self.site.heal();
+        let address = self.site.mqtt(STEADY);
         let visit = |(n, device): &mut (usize, &mut Device)| match members.contains(n) {
             true => device.move_to(address),
             false => device.report(),
@@ -85,20 +72,19 @@ impl Move<'_> {
     }
 
     fn import_and_kill(&mut self, slice: &str, members: &[usize], victim: Victim) -> Output {
-        let (site, node) = (self.site, self.node_of(victim));
+        let (cli, node) = (self.site.at(STEADY), self.node_of(victim));
         let (id, marker) = self.subscribe_to_marker(members[0]);
         self.wait_for_messages(members);
         let saved = self.there.acknowledged().len();
         let file = self.copy();
         self.wait_for_messages(members);
         thread::scope(|scope| {
-            let running = scope.spawn(|| import(site, &file, slice));
+            let running = scope.spawn(|| import(&cli, &file, slice));
             eventually("the import has written sessions", || {
-                let answer = site.nodes.run(&["terminal", "subscriptions", &id]);
-                String::from_utf8_lossy(&answer.stdout).contains(&marker) || running.is_finished()
+                cli.stdout(&["terminal", "subscriptions", &id]).contains(&marker) || running.is_finished()
             });
             match node {
-                Some(node) => self.nodes.kill(node),
+                Some(node) => self.site.kill(node),
                 None => self.old.kill(),
             }
             assert!(
@@ -118,11 +104,11 @@ impl Move<'_> {
 
     /// The leader and the bridge's edge are made two nodes, so that each kill hits one of them.
     fn node_of(&self, victim: Victim) -> Option<u64> {
-        let leader = || self.site.json("cluster status")["leader"].as_u64().unwrap();
+        let leader = || self.site.leader();
         let edge = self.site.json("bridge list")["bridges"][0]["edge"].as_u64().unwrap();
         assert!((1..STEADY).contains(&edge), "node {edge} runs the bridge");
         if leader() == edge {
-            self.site.text(&format!("cluster transfer-leader {}", edge % 3 + 1));
+            self.site.ok(&format!("cluster transfer-leader {}", edge % 3 + 1));
         }
         match victim {
             Victim::EdgeOfBridge => Some(edge),
@@ -170,7 +156,7 @@ impl Move<'_> {
         println!("the import of {slice} failed: {why}");
         assert!(why.contains("Repeat the import") || why.contains("the outcome is unknown"), "{why}");
         for _ in 0..2 {
-            eventually("the import succeeds", || import(self.site, &self.copy(), slice).status.success());
+            eventually("the import succeeds", || import(&self.site, &self.copy(), slice).status.success());
         }
     }
 
@@ -199,8 +185,8 @@ impl Move<'_> {
     }
 }
 
-fn import(site: &Site, file: &str, slice: &str) -> Output {
-    site.nodes.run(&["import", file, "--only", "sessions", "--where", slice, "--timeout", "60s"])
+fn import(cli: &Cli, file: &str, slice: &str) -> Output {
+    cli.run(&["import", file, "--only", "sessions", "--where", slice, "--timeout", "60s"])
 }
 
 fn office(id: &str) -> Connect {
@@ -210,14 +196,15 @@ fn office(id: &str) -> Connect {
 /// Step 3.
 fn add_bridge(site: &Site, line: &Line) {
     let (address, password) = (line.address, site.file("password", "pw"));
-    site.text(&format!("bridge add old mqtt://{address} --user office --password-file {password} --both #"));
+    site.ok(&format!("bridge add old mqtt://{address} --user office --password-file {password} --both #"));
     eventually("the bridge is connected", || site.json("bridge list")["bridges"][0]["connected"] == true);
 }
 
 #[test]
 fn kills_of_the_bridges_edge_the_leader_and_mosquitto_during_imports_lose_only_what_mosquitto_had_not_saved()
 {
-    let site = three_control_nodes();
+    let site = Site::start(3, 1);
+    site.wait_for_level();
     let old = Mosquitto::with(&site, "autosave_interval 10\n");
     let devices = (0..DEVICES).map(|n| Device::new(n, &old)).collect();
     old.open(&office("editor")).retain("news", "from before", 1);
@@ -226,10 +213,9 @@ fn kills_of_the_bridges_edge_the_leader_and_mosquitto_during_imports_lose_only_w
     add_bridge(&site, &line);
     assert_eq!(old.open(&office("reports").resume()).subscribe("devices/+/up", 1), 1);
 
-    let (here, there) =
-        (&Publisher::new("here", site.nodes.mqtt(STEADY)), &Publisher::new("there", old.address));
-    let (nodes, unsaved) = (site.nodes.alone(), BTreeSet::new());
-    let mut it = Move { site: &site, nodes, old, line, devices, here, there, kills: 0, unsaved };
+    let (here, there) = (&Publisher::new("here", site.mqtt(STEADY)), &Publisher::new("there", old.address));
+
+    let mut it = Move { site, old, line, devices, here, there, kills: 0, unsaved: BTreeSet::new() };
     let stops = AtomicBool::new(false);
     thread::scope(|scope| {
         let _stop = Stop(&stops);
@@ -241,27 +227,27 @@ fn kills_of_the_bridges_edge_the_leader_and_mosquitto_during_imports_lose_only_w
     });
     it.check_devices();
     it.check_reports();
-    assert_eq!(site.json("bridge list")["bridges"][0]["losses"], json!([]));
+    assert_eq!(it.site.json("bridge list")["bridges"][0]["losses"], json!([]));
 }
 
 #[test]
 fn an_import_of_sessions_fails_while_the_bridge_is_behind_or_cannot_be_seen() {
-    let site = Site::new();
+    let site = fleet();
     let mut old = Mosquitto::start(&site);
     Device::new(0, &old);
     old.bridge(&site, "--both #");
     let import = format!("import {} --only sessions --timeout 3s", old.save());
-    let token = site.json("token mover --scope admin --app default")["token"].as_str().unwrap().to_owned();
-    assert!(site.refused(&format!("{import} --token {token}")).contains("may not list them"));
-    assert_eq!(site.meant("all"), "");
+    let token = site.issue("token mover --scope admin --app default");
+    assert!(site.fails(&format!("{import} --token {token}")).contains("may not list them"));
+    assert_eq!(terminals_in(&site, "all"), "");
 
-    let scheduled = site.push("topic", "later", &["--at", &in_an_hour()]);
-    assert!(site.refused(&import).contains("has not forwarded"));
-    site.text(&format!("cancel {scheduled}"));
-    site.text(&import);
+    let scheduled = site.push("topic", &["--topic", "news", "--payload", "later", "--at", &in_an_hour()]);
+    assert!(site.fails(&import).contains("has not forwarded"));
+    site.ok(&format!("cancel {scheduled}"));
+    site.ok(&import);
 
     old.stop();
-    site.push("topic", "waits", &[]);
-    assert!(site.refused(&import).contains("is not connected"));
-    site.text(&format!("{import} --no-bridge-wait"));
+    site.push_news("topic", "waits");
+    assert!(site.fails(&import).contains("is not connected"));
+    site.ok(&format!("{import} --no-bridge-wait"));
 }

@@ -5,7 +5,7 @@ use super::*;
 /// Imports three queued messages of `tv-1`: one of a subscription that it has ended, one of a subscription that the rules
 /// here refuse, and one that is in order. Answers what the import tells, and what the device then receives.
 fn import_queue(options: &str) -> (Value, Vec<String>) {
-    let site = Site::new();
+    let site = fleet();
     let old = Mosquitto::start(&site);
     let queued = [("devices/tv-1/ended", "ended"), ("devices/tv-1/down", "refused"), ("news", "allowed")];
     let mut client = old.open(&Device::connect("tv-1"));
@@ -17,13 +17,13 @@ fn import_queue(options: &str) -> (Value, Vec<String>) {
     client.unsubscribe(&["devices/tv-1/ended"]);
     client.bye();
 
-    site.text(&format!("import {}", old.file("passwd")));
-    site.nodes.command(&["login", "rules", "set", "allow subscribe news"]);
-    site.text("login add passwd");
+    site.ok(&format!("import {}", old.file("passwd")));
+    site.ok(&["login", "rules", "set", "allow subscribe news"]);
+    site.ok("login add passwd");
     let import = format!("import {}{options}", old.save());
     let told = site.json(&import);
     assert_eq!(site.json(&import)["queued"]["taken"], 0, "a repeated import pushes nothing again");
-    site.push("terminal:tv-1", "end", &[]);
+    site.push_news("terminal:tv-1", "end");
     (told, site.open(EDGE, &Device::connect("tv-1")).texts_until("end"))
 }
 
@@ -45,23 +45,23 @@ fn unchecked_queues_are_delivered_without_a_subscription_and_against_the_rules()
 
 #[test]
 fn a_later_import_brings_a_new_message_that_equals_one_of_the_first_file() {
-    let site = Site::new();
+    let site = fleet();
     let mut old = Mosquitto::start(&site);
     let mut client = old.open(&Device::connect("tv-1"));
     client.subscribe("news", 1);
     let mut editor = old.open(&device("editor", "office", "pw"));
     editor.publish("news", "on", 1);
     let first = client.message();
-    site.text(&format!("import {}", old.save()));
+    site.ok(&format!("import {}", old.save()));
 
     client.acknowledge(&first);
     client.bye();
     assert_eq!(["off", "on"].map(|text| editor.publish("news", text, 1)), [0, 0]);
-    site.text(&format!("import {}", old.save()));
+    site.ok(&format!("import {}", old.save()));
     old.stop();
     old.start_again();
     assert_eq!(site.json(&format!("import {}", old.save()))["queued"]["taken"], 0, "after a restart");
 
-    site.push("terminal:tv-1", "end", &[]);
-    assert_eq!(site.open(EDGE, &site.terminal("tv-1").resume()).texts_until("end"), ["on", "off", "on"]);
+    site.push_news("terminal:tv-1", "end");
+    assert_eq!(site.open(EDGE, &site.login("tv-1").resume()).texts_until("end"), ["on", "off", "on"]);
 }

@@ -6,6 +6,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
+use harness::site::block_on;
+
 use super::*;
 
 /// The edge that requires certificates and allows version 1. At [`EDGE`] they are optional, and TCP has the PROXY protocol.
@@ -13,7 +15,6 @@ pub(super) const LENIENT: u64 = 3;
 
 pub(super) struct Bench {
     pub(super) site: Site,
-    runtime: Runtime,
 }
 
 /// Shared by the tests that overlap.
@@ -29,35 +30,28 @@ pub(super) fn bench() -> Arc<Bench> {
 
 impl Bench {
     fn start() -> Self {
-        let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("tls")));
-        let listeners = Listeners { anonymous: true, websocket: false };
-        let setup = Setup { binary: find_binary().unwrap(), control: 1, edges: 2, listeners, settings: "" };
-        let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap();
-        make_certificates(&dir);
+        let mut site = Site::with(1, 2).anonymous().prepare();
+        make_certificates(&site.dir);
         for (edge, settings) in [
             (EDGE, "tls_client_auth = \"optional\"\nproxy_protocol = [\"tcp\"]"),
             (LENIENT, "tls_client_allow_v1 = true"),
         ] {
-            let (node, dir) = (cluster.node(edge), dir.display());
-            let (file, port) = (node.data_dir().with_file_name("carillon.toml"), node.ports.ws);
-            let section = format!(
-                "[mqtt]\ntls_address = \"127.0.0.1:{port}\"\ntls_client_ca = \"{dir}/fleet.pem\"\n{settings}\n\
-                 tls_certs_by_name = [\"{dir}/named.pem:{dir}/device.key\"]"
+            let dir = site.dir.display();
+            let certificates = format!("tls_certs_by_name = [\"{dir}/named.pem:{dir}/device.key\"]");
+            listen_with_tls(
+                &site,
+                edge,
+                &format!("tls_client_ca = \"{dir}/fleet.pem\"\n{settings}\n{certificates}"),
             );
-            fs::write(&file, fs::read_to_string(&file).unwrap().replace("[mqtt]", &section)).unwrap();
         }
-        let tls_port = cluster.node(EDGE).ports.ws;
-        let site = Site::begin(runtime, cluster, dir, tls_port);
+        site.begin();
+        site.wait_for_level();
         site.open(LENIENT, &Connect::new(V311, "first")).bye();
-        Self::of(site)
-    }
-
-    pub(super) fn of(site: Site) -> Self {
-        Self { site, runtime: Runtime::new().unwrap() }
+        Self { site }
     }
 
     pub(super) fn tls_port(&self, edge: u64) -> u16 {
-        self.site.nodes.ws(edge).port()
+        self.site.ws(edge).port()
     }
 
     /// The client verifies the server's certificate.
@@ -71,11 +65,7 @@ impl Bench {
 
     pub(super) fn failures(&self, edge: u64, cause: &str) -> f64 {
         let series = format!("carillon_edge_tls_failures_total{{listener=\"tls\",cause=\"{cause}\"}}");
-        self.runtime.block_on(self.site.nodes.steady().nodes[edge as usize - 1].metric(&series)).unwrap()
-    }
-
-    pub(super) fn log(&self, edge: u64) -> String {
-        self.site.nodes.steady().nodes[edge as usize - 1].log().unwrap()
+        block_on(self.site.node(edge).metric(&series)).unwrap()
     }
 }
 

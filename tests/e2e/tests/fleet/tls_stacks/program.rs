@@ -3,20 +3,10 @@
 use std::{
     net::{TcpListener, TcpStream},
     os::fd::OwnedFd,
-    process::{Child, Command},
+    process::Command,
 };
 
-use harness::{V311, client::Client, eventually};
-
-/// Killed when dropped.
-pub(super) struct Process(pub(super) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use harness::{V311, client::Client, eventually, process::Process};
 
 pub(super) struct Program {
     pub(super) client: Client,
@@ -28,7 +18,7 @@ impl Program {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let ours = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let theirs = OwnedFd::from(listener.accept().unwrap().0);
-        let process = Process(command.stdin(theirs.try_clone().unwrap()).stdout(theirs).spawn().unwrap());
+        let process = Process::spawn(command.stdin(theirs.try_clone().unwrap()).stdout(theirs));
         Self { client: Client::over(Box::new(ours), V311), process }
     }
 

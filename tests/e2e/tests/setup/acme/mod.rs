@@ -3,6 +3,8 @@
 mod network;
 mod pebble;
 
+use super::wait_for_voters;
+use harness::back_end::until;
 use std::{fs, io::ErrorKind, net::TcpListener, process::Output};
 
 use harness::{
@@ -19,7 +21,7 @@ use self::{
     network::{Dial, balance},
     pebble::Pebble,
 };
-use super::{Invitation, Site, json, printed, start, wait_for_finding};
+use super::{Invitation, Machines, json, printed, start, wait_for_finding};
 
 const DOMAIN: &str = "push.carillon.test";
 const HOSTS: [&str; 4] = ["127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"];
@@ -28,9 +30,9 @@ const LONG_S: u32 = 90 * 86_400;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn setup_and_joins_give_a_cluster_behind_a_balancer_that_clients_of_the_public_ca_trust() {
-    let site = Site::new();
-    let mut pebble = Pebble::start(&site, LONG_S).await;
-    let mut nodes = [1, 2, 3, 4].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let mut pebble = Pebble::start(&machines, LONG_S).await;
+    let mut nodes = [1, 2, 3, 4].map(|number| machines.machine(number));
     let ports = nodes[0].ports;
     nodes.iter_mut().for_each(|node| node.ports = ports);
     nodes[3].control = false;
@@ -58,11 +60,7 @@ async fn setup_and_joins_give_a_cluster_behind_a_balancer_that_clients_of_the_pu
         assert_eq!(public(host, ports.mqtt).next_certificate(&first).await, second);
     }
 
-    let has_three_voters = async || {
-        let status = json(&nodes[0], "cluster status").await;
-        Ok((status.to_string().matches("\"voter\"").count() == 3).then_some(()))
-    };
-    wait_until("three voters", READY_LIMIT, has_three_voters).await.unwrap();
+    wait_for_voters(&nodes[0], 3).await;
     let balanced = public("127.0.0.1", ports.mqtt);
     pebble.stop().await;
     json(&nodes[0], "cluster transfer-leader").await;
@@ -73,9 +71,9 @@ async fn setup_and_joins_give_a_cluster_behind_a_balancer_that_clients_of_the_pu
 
 #[tokio::test]
 async fn a_running_cluster_turns_acme_on_renews_by_itself_and_turns_it_off() {
-    let site = Site::new();
-    let pebble = Pebble::start(&site, 15).await;
-    let (node, _) = site.first_node().await;
+    let machines = Machines::new();
+    let pebble = Pebble::start(&machines, 15).await;
+    let (node, _) = machines.first_node().await;
     let own_listeners = listeners(&node).await;
     json(&node, &format!("cluster settings --acme-domains {DOMAIN},b.{DOMAIN} {}", pebble.options())).await;
     let public = Dial::new("127.0.0.1", node.ports.mqtt, &format!("b.{DOMAIN}"), &pebble.root);
@@ -84,8 +82,7 @@ async fn a_running_cluster_turns_acme_on_renews_by_itself_and_turns_it_off() {
     assert_ne!(listeners(&node).await, own_listeners);
 
     json(&node, "cluster settings --acme-advertise false").await;
-    let has_own = async || Ok((listeners(&node).await == own_listeners).then_some(()));
-    wait_until("credentials have the node's host", READY_LIMIT, has_own).await.unwrap();
+    until("credentials have the node's host", async || listeners(&node).await == own_listeners).await;
     json(&node, "cluster settings --reset acme.domains").await;
     let is_off = async || {
         let is_free = TcpListener::bind(("127.0.0.1", pebble.challenge_port)).is_ok();
@@ -96,9 +93,9 @@ async fn a_running_cluster_turns_acme_on_renews_by_itself_and_turns_it_off() {
 
 #[tokio::test]
 async fn a_failed_validation_is_a_finding_and_its_delay_survives_a_restart() {
-    let site = Site::new();
-    let pebble = Pebble::start(&site, LONG_S).await;
-    let mut node = site.machine(1);
+    let machines = Machines::new();
+    let pebble = Pebble::start(&machines, LONG_S).await;
+    let mut node = machines.machine(1);
     install(&mut node, &format!("setup --host {} --domain {DOMAIN} {}", HOSTS[0], pebble.options())).await;
     start_at_own_host(&mut node).await;
     let what = wait_for_finding(&node, "acme").await;
@@ -118,9 +115,9 @@ async fn a_failed_validation_is_a_finding_and_its_delay_survives_a_restart() {
 
 #[tokio::test]
 async fn a_restore_keeps_the_certificate_and_a_rehearsal_neither_has_it_nor_calls_the_ca() {
-    let site = Site::new();
-    let mut pebble = Pebble::start(&site, LONG_S).await;
-    let [mut lost, mut rehearsal, mut restored] = [1, 2, 3].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let mut pebble = Pebble::start(&machines, LONG_S).await;
+    let [mut lost, mut rehearsal, mut restored] = [1, 2, 3].map(|number| machines.machine(number));
     install(&mut lost, &format!("setup --domain {DOMAIN} {}", pebble.options())).await;
     start(&mut lost).await;
     let root = pebble.root.clone();
@@ -153,8 +150,8 @@ async fn a_restore_keeps_the_certificate_and_a_rehearsal_neither_has_it_nor_call
 
 #[tokio::test]
 async fn setup_refuses_a_wrong_domain_or_a_taken_port_and_changes_nothing() {
-    let site = Site::new();
-    let machine = site.machine(1);
+    let machines = Machines::new();
+    let machine = machines.machine(1);
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
     let (directory, port) = (format!("https://{address}/dir"), address.port().to_string());
@@ -189,8 +186,7 @@ fn error_of(output: &Output) -> String {
 async fn use_every_listener(node: &Node, pebble: &Pebble) {
     let (mqtt, ws) = (node.ports.mqtt, node.ports.ws);
     let expected = json!([format!("mqtts://{DOMAIN}:{mqtt}"), format!("wss://{DOMAIN}:{ws}/mqtt")]);
-    let has_domain = async || Ok((listeners(node).await == expected).then_some(()));
-    wait_until("credentials have only the domain", READY_LIMIT, has_domain).await.unwrap();
+    until("credentials have only the domain", async || listeners(node).await == expected).await;
     let credential = json(node, "terminal credential phone").await;
     assert_eq!(credential["edges"][0], format!("{DOMAIN}:{mqtt}"));
     let token = credential["token"].as_str().unwrap();

@@ -9,7 +9,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::setup::Site;
+use crate::setup::Machines;
 
 pub(super) struct Pebble {
     /// The URL of the directory.
@@ -26,12 +26,12 @@ pub(super) struct Pebble {
 }
 
 impl Pebble {
-    pub(super) async fn start(site: &Site, lifetime_s: u32) -> Self {
+    pub(super) async fn start(machines: &Machines, lifetime_s: u32) -> Self {
         let ports = Ports::allocate().unwrap();
         let [address, management, dns, dns_management] =
             [ports.api, ports.ws, ports.link, ports.mqtt].map(Node::address);
         let [server_ca, key, root, config] =
-            ["server.pem", "server.key", "root.pem", "pebble.json"].map(|name| site.0.path().join(name));
+            ["server.pem", "server.key", "root.pem", "pebble.json"].map(|name| machines.0.path().join(name));
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         fs::write(&server_ca, own.cert.pem()).unwrap();
         fs::write(&key, own.signing_key.serialize_pem()).unwrap();

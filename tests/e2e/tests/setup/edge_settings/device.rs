@@ -1,5 +1,7 @@
 //! A terminal that speaks MQTT 5 over TLS, and a CA for its certificate.
 
+use harness::client::Client;
+use std::time::Instant;
 use std::{
     fs,
     io::{self, Read as _, Write as _},
@@ -12,7 +14,7 @@ use harness::{
     V5,
     build::Connect,
     cluster::{Node, READY_LIMIT},
-    packet::{self, Connack, Packet},
+    packet::Connack,
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tokio_rustls::rustls::{
@@ -34,10 +36,7 @@ pub(super) struct Device {
     tls: Arc<ClientConfig>,
 }
 
-pub(super) struct Connection {
-    stream: StreamOwned<ClientConnection, TcpStream>,
-    unread: Vec<u8>,
-}
+pub(super) type Tls = StreamOwned<ClientConnection, TcpStream>;
 
 fn named(name: &str) -> (CertificateParams, KeyPair) {
     let mut params = CertificateParams::default();
@@ -87,7 +86,7 @@ impl Device {
         }
     }
 
-    pub(super) fn handshake(&self, port: u16) -> io::Result<Connection> {
+    pub(super) fn handshake(&self, port: u16) -> io::Result<Tls> {
         let tcp = TcpStream::connect(Node::address(port))?;
         tcp.set_read_timeout(Some(READY_LIMIT))?;
         let client = ClientConnection::new(Arc::clone(&self.tls), "localhost".try_into().unwrap()).unwrap();
@@ -95,64 +94,40 @@ impl Device {
         while stream.conn.is_handshaking() {
             stream.conn.complete_io(&mut stream.sock)?;
         }
-        Ok(Connection { stream, unread: Vec::new() })
+        Ok(stream)
     }
 
-    /// Fails if TLS refuses the device.
-    pub(super) fn ask(&self, node: &Node) -> io::Result<(Connection, Connack)> {
-        let mut connection = self.handshake(node.ports.mqtt)?;
-        let connack = connection.log_in(&self.connect)?;
-        Ok((connection, connack))
+    /// Returns `None` if TLS refuses the device.
+    pub(super) fn ask(&self, node: &Node) -> Option<(Client, Connack)> {
+        self.log_in(self.handshake(node.ports.mqtt).ok()?)
     }
 
-    pub(super) fn open(&self, node: &Node) -> Connection {
-        let (connection, connack) = self.ask(node).unwrap();
+    pub(super) fn log_in(&self, tls: Tls) -> Option<(Client, Connack)> {
+        let mut client = Client::over(Box::new(tls), V5);
+        let connack = client.try_login(&self.connect, Instant::now() + READY_LIMIT)?;
+        Some((client, connack))
+    }
+
+    pub(super) fn open(&self, node: &Node) -> Client {
+        let (client, connack) = self.ask(node).unwrap();
         assert_eq!(connack.reason, 0);
-        connection
+        client
     }
 
     pub(super) fn is_admitted(&self, node: &Node) -> bool {
-        self.ask(node).is_ok_and(|(_, connack)| connack.reason == 0)
+        self.ask(node).is_some_and(|(_, connack)| connack.reason == 0)
     }
 }
 
-impl Connection {
-    pub(super) fn is_resumed(&self) -> bool {
-        self.stream.conn.handshake_kind() == Some(HandshakeKind::Resumed)
-    }
+pub(super) fn is_resumed(tls: &Tls) -> bool {
+    tls.conn.handshake_kind() == Some(HandshakeKind::Resumed)
+}
 
-    pub(super) fn log_in(&mut self, connect: &Connect) -> io::Result<Connack> {
-        match self.exchange(&connect.bytes())? {
-            Packet::Connack(connack) => Ok(connack),
-            other => panic!("expected CONNACK, but received {other:?}"),
-        }
-    }
-
-    pub(super) fn exchange(&mut self, packet: &[u8]) -> io::Result<Packet> {
-        self.stream.write_all(packet)?;
-        self.receive()
-    }
-
-    pub(super) fn receive(&mut self) -> io::Result<Packet> {
-        loop {
-            if let Some((first, body, len)) = packet::split(&self.unread).unwrap() {
-                let packet = Packet::read(V5, first, body).unwrap();
-                self.unread.drain(..len);
-                return Ok(packet);
-            }
-            let mut byte = [0];
-            self.stream.read_exact(&mut byte)?;
-            self.unread.extend(byte);
-        }
-    }
-
-    /// Requests the inbox, and returns the status.
-    pub(super) fn fetch_inbox(mut self, token: &str) -> io::Result<String> {
-        let request =
-            format!("GET /inbox HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n");
-        self.stream.write_all(request.as_bytes())?;
-        let mut head = [0; 12];
-        self.stream.read_exact(&mut head)?;
-        Ok(String::from_utf8_lossy(&head[9..]).into_owned())
-    }
+/// Requests the inbox on a connection whose handshake is done, and returns the status.
+pub(super) fn fetch_inbox(mut tls: Tls, token: &str) -> io::Result<String> {
+    let request = format!("GET /inbox HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n");
+    tls.write_all(request.as_bytes())?;
+    let mut head = [0; 12];
+    tls.read_exact(&mut head)?;
+    Ok(String::from_utf8_lossy(&head[9..]).into_owned())
 }

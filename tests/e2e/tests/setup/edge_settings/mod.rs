@@ -2,24 +2,26 @@
 
 mod device;
 
-use std::fs;
+use std::{fs, time::Instant};
 
 use harness::{
     V5,
+    back_end::until,
     build::{self, Connect, Publish},
-    cluster::{Node, READY_LIMIT, wait_until},
+    client::Client,
+    cluster::{Node, READY_LIMIT},
     packet::{End, Packet},
     property::{self, Properties as _, id},
     released,
 };
 
-use self::device::{Authority, Connection, Device};
-use super::{Invitation, Site, json, start};
+use self::device::{Authority, Device, fetch_inbox, is_resumed};
+use super::{Invitation, Machines, json, output, start};
 
 const SERVER_UNAVAILABLE: u8 = 0x88;
 const SERVER_BUSY: u8 = 0x89;
 
-impl Site {
+impl Machines {
     /// Returns an edge that has joined, and does not run yet.
     async fn edge(&self, invitation: &Invitation) -> Node {
         let mut edge = self.machine(2);
@@ -32,7 +34,7 @@ impl Site {
     async fn first_node_with(&self, authority: &Authority) -> (Node, Invitation) {
         let mut first = self.machine(1);
         let invitation = Invitation(first.install(&["setup"]).await.unwrap());
-        add_to_mqtt(&first, &format!("tls_client_ca = {:?}", authority.file));
+        first.configure("mqtt", &format!("tls_client_ca = {:?}", authority.file)).unwrap();
         start(&mut first).await;
         let source = async || {
             json(&first, "cluster settings").await["settings"]["mqtt.tls_client_ca"]["source"].clone()
@@ -42,37 +44,21 @@ impl Site {
     }
 }
 
-fn add_to_mqtt(node: &Node, line: &str) {
-    let path = node.dir().join("carillon.toml");
-    fs::write(&path, fs::read_to_string(&path).unwrap().replace("[mqtt]\n", &format!("[mqtt]\n{line}\n")))
-        .unwrap();
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    wait_until(what, READY_LIMIT, async || Ok(holds().await.then_some(()))).await.unwrap();
-}
-
-/// Returns what a command prints, whatever its exit status.
-async fn output(node: &Node, line: &str) -> String {
-    let output = node.cli(&line.split_whitespace().collect::<Vec<_>>()).output().await.unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-}
-
 async fn require_certificates(node: &Node, authority: &Authority) {
     json(node, &format!("cluster settings --tls-client-ca {}", authority.file.display())).await;
 }
 
-fn assert_closed(connection: &mut Connection) {
-    let packet = connection.receive().unwrap();
+fn assert_closed(client: &mut Client) {
+    let packet = client.next(Instant::now() + READY_LIMIT).unwrap();
     assert!(matches!(packet, Packet::Disconnect(End { reason: SERVER_BUSY, .. })), "{packet:?}");
 }
 
 #[tokio::test]
 async fn a_joined_node_requires_the_certificate_that_the_first_nodes_file_requires() {
-    let site = Site::new();
-    let authority = Authority::new(site.0.path(), "devices");
-    let (first, invitation) = site.first_node_with(&authority).await;
-    let (mut edge, mut control) = (site.edge(&invitation).await, site.machine(3));
+    let machines = Machines::new();
+    let authority = Authority::new(machines.0.path(), "devices");
+    let (first, invitation) = machines.first_node_with(&authority).await;
+    let (mut edge, mut control) = (machines.edge(&invitation).await, machines.machine(3));
     control.install(&invitation.join()).await.unwrap();
     let (with, without) =
         (Device::new(&first, "with", Some(&authority)).await, Device::new(&first, "without", None).await);
@@ -83,55 +69,58 @@ async fn a_joined_node_requires_the_certificate_that_the_first_nodes_file_requir
             with.is_admitted(node)
         };
         until("the node admits terminals", admits).await;
-        assert!(without.ask(node).is_err());
-        assert!(without.handshake(node.ports.ws).and_then(|it| it.fetch_inbox(&without.token)).is_err());
+        assert!(without.ask(node).is_none());
+        assert!(without.handshake(node.ports.ws).and_then(|it| fetch_inbox(it, &without.token)).is_err());
     }
 }
 
 #[tokio::test]
 async fn a_handshake_from_before_the_link_admits_nobody() {
-    let site = Site::new();
-    let authority = Authority::new(site.0.path(), "devices");
-    let (mut first, invitation) = site.first_node_with(&authority).await;
-    let mut edge = site.edge(&invitation).await;
-    add_to_mqtt(&edge, "connect_timeout = \"5m\"");
+    let machines = Machines::new();
+    let authority = Authority::new(machines.0.path(), "devices");
+    let (mut first, invitation) = machines.first_node_with(&authority).await;
+    let mut edge = machines.edge(&invitation).await;
+    edge.configure("mqtt", "connect_timeout = \"5m\"").unwrap();
     let device = Device::new(&first, "tv", None).await;
     first.pause().unwrap();
     edge.start().unwrap();
     until("the edge listens", async || device.handshake(edge.ports.ws).is_ok()).await;
     assert_eq!(device.ask(&edge).unwrap().1.reason, SERVER_UNAVAILABLE);
-    let [mut mqtt, inbox] = [edge.ports.mqtt, edge.ports.ws].map(|port| device.handshake(port).unwrap());
-    assert!(mqtt.is_resumed(), "the device has session tickets");
+    let [mqtt, inbox] = [edge.ports.mqtt, edge.ports.ws].map(|port| device.handshake(port).unwrap());
+    assert!(is_resumed(&mqtt), "the device has session tickets");
 
     first.resume().unwrap();
     edge.wait_for("/readyz", READY_LIMIT).await.unwrap();
-    assert_eq!(mqtt.log_in(&device.connect).unwrap().reason, SERVER_UNAVAILABLE);
-    assert_eq!(inbox.fetch_inbox(&device.token).unwrap(), "503");
-    assert!(device.ask(&edge).is_err());
+    assert_eq!(device.log_in(mqtt).unwrap().1.reason, SERVER_UNAVAILABLE);
+    assert_eq!(fetch_inbox(inbox, &device.token).unwrap(), "503");
+    assert!(device.ask(&edge).is_none());
 }
 
 #[tokio::test]
 async fn a_new_requirement_closes_connections_voids_tickets_and_outlasts_sighup() {
-    let site = Site::new();
-    let (first, invitation) = site.first_node().await;
-    let mut edge = site.edge(&invitation).await;
+    let machines = Machines::new();
+    let (first, invitation) = machines.first_node().await;
+    let mut edge = machines.edge(&invitation).await;
     start(&mut edge).await;
-    let [authority, strangers] = ["devices", "strangers"].map(|name| Authority::new(site.0.path(), name));
+    let [authority, strangers] = ["devices", "strangers"].map(|name| Authority::new(machines.0.path(), name));
     let without = Device::new(&first, "without", None).await;
     let mut with = Device::new(&first, "with", Some(&authority)).await;
     without.open(&edge);
-    let mut open = [without.open(&edge), with.open(&first)];
-    assert!(open[0].is_resumed(), "the device has session tickets");
+    let tls = without.handshake(edge.ports.mqtt).unwrap();
+    assert!(is_resumed(&tls), "the device has session tickets");
+    let (resumed, connack) = without.log_in(tls).unwrap();
+    assert_eq!(connack.reason, 0);
+    let mut open = [resumed, with.open(&first)];
 
     require_certificates(&first, &authority).await;
     open.iter_mut().for_each(assert_closed);
-    assert!(without.ask(&edge).is_err() && without.ask(&first).is_err());
+    assert!(without.ask(&edge).is_none() && without.ask(&first).is_none());
     edge.hang_up().unwrap();
     let has_reloaded = |line: &str| line.contains("certificates read again") && line.contains("mqtt");
     until("the edge reloads", async || edge.log().unwrap().lines().any(has_reloaded)).await;
-    assert!(without.ask(&edge).is_err() && with.is_admitted(&edge));
+    assert!(without.ask(&edge).is_none() && with.is_admitted(&edge));
 
-    let stranger = site.0.path().join("stranger.pem");
+    let stranger = machines.0.path().join("stranger.pem");
     fs::write(&stranger, &strangers.issue("tv")[0]).unwrap();
     let tested = output(
         &first,
@@ -152,9 +141,9 @@ async fn a_new_requirement_closes_connections_voids_tickets_and_outlasts_sighup(
 
 #[tokio::test]
 async fn new_limits_reach_a_running_edge_and_open_connections_keep_what_their_connack_said() {
-    let site = Site::new();
-    let (first, invitation) = site.first_node().await;
-    let mut edge = site.edge(&invitation).await;
+    let machines = Machines::new();
+    let (first, invitation) = machines.first_node().await;
+    let mut edge = machines.edge(&invitation).await;
     start(&mut edge).await;
     let [early, mut late, third] = [
         Device::new(&first, "early", None).await,
@@ -179,18 +168,20 @@ async fn new_limits_reach_a_running_edge_and_open_connections_keep_what_their_co
     assert!(!third.is_admitted(&edge));
 
     let large = Publish::new("news", &"x".repeat(3_000)).bytes(V5);
-    let packet = early.exchange(&[&large[..], &build::PINGREQ].concat()).unwrap();
+    early.send(&[&large[..], &build::PINGREQ].concat());
+    let packet = early.receive();
     assert!(!matches!(packet, Packet::Disconnect(_)), "{packet:?}");
-    assert!(matches!(late.exchange(&large), Ok(Packet::Disconnect(End { reason: 0x95, .. }))));
+    late.send(&large);
+    late.is_thrown_out(&[0x95]);
 }
 
 #[tokio::test]
 async fn an_edge_whose_file_weakens_a_requirement_serves_tls_only_while_that_is_merely_adopted() {
-    let site = Site::new();
-    let authority = Authority::new(site.0.path(), "devices");
-    let (first, invitation) = site.first_node_with(&authority).await;
-    let mut edge = site.edge(&invitation).await;
-    add_to_mqtt(&edge, "tls_client_auth = \"optional\"");
+    let machines = Machines::new();
+    let authority = Authority::new(machines.0.path(), "devices");
+    let (first, invitation) = machines.first_node_with(&authority).await;
+    let mut edge = machines.edge(&invitation).await;
+    edge.configure("mqtt", "tls_client_auth = \"optional\"").unwrap();
     start(&mut edge).await;
     let (with, without) =
         (Device::new(&first, "with", Some(&authority)).await, Device::new(&first, "without", None).await);
@@ -219,12 +210,12 @@ async fn an_edge_whose_file_weakens_a_requirement_serves_tls_only_while_that_is_
 
 #[tokio::test]
 async fn editing_the_only_nodes_file_does_not_end_a_requirement_that_was_set() {
-    let site = Site::new();
-    let (mut first, _) = site.first_node().await;
-    require_certificates(&first, &Authority::new(site.0.path(), "devices")).await;
+    let machines = Machines::new();
+    let (mut first, _) = machines.first_node().await;
+    require_certificates(&first, &Authority::new(machines.0.path(), "devices")).await;
     let device = Device::new(&first, "tv", None).await;
     first.kill().await.unwrap();
-    add_to_mqtt(&first, "tls_client_auth = \"optional\"\nreceive_max = 7");
+    first.configure("mqtt", "tls_client_auth = \"optional\"\nreceive_max = 7").unwrap();
     first.start().unwrap();
     let is_listed = |line: &str| line.starts_with("receive-max") && line.contains("adopted");
     until("the leader has the report", async || {
@@ -236,22 +227,22 @@ async fn editing_the_only_nodes_file_does_not_end_a_requirement_that_was_set() {
         "required"
     );
     until("the node says why", async || first.page("/readyz").await.unwrap().contains("guard: ")).await;
-    assert!(device.ask(&first).is_err());
+    assert!(device.ask(&first).is_none());
 }
 
 #[tokio::test]
 async fn an_edge_of_the_last_release_is_reported_or_refused_while_certificates_are_required() {
     let Some(program) = released::all().unwrap().into_iter().nth(2) else { return };
-    let site = Site::new();
-    let authority = Authority::new(site.0.path(), "devices");
-    let (first, invitation) = site.first_node_with(&authority).await;
-    let mut refused = site.machine(3);
+    let machines = Machines::new();
+    let authority = Authority::new(machines.0.path(), "devices");
+    let (first, invitation) = machines.first_node_with(&authority).await;
+    let mut refused = machines.machine(3);
     refused.control = false;
     refused.set_binary(&program);
     let why = format!("{:#}", refused.install(&invitation.join()).await.unwrap_err());
     assert!(why.contains("needs release 0.4.0"), "{why}");
 
-    let mut edge = site.edge(&invitation).await;
+    let mut edge = machines.edge(&invitation).await;
     edge.set_binary(&program);
     start(&mut edge).await;
     let device = Device::new(&first, "tv", None).await;
@@ -267,12 +258,17 @@ async fn an_edge_of_the_last_release_is_reported_or_refused_while_certificates_a
 #[tokio::test]
 async fn an_edge_that_is_stopped_for_the_whole_upgrade_stays_public() {
     let Some(program) = released::all().unwrap().into_iter().nth(2) else { return };
-    let site = Site::new();
-    let [mut first, mut edge] = [1, 2].map(|number| site.machine(number));
+    let machines = Machines::new();
+    let [mut first, mut edge] = [1, 2].map(|number| machines.machine(number));
     edge.control = false;
     [&mut first, &mut edge].into_iter().for_each(|node| node.set_binary(&program));
     let invitation = Invitation(first.install(&["setup"]).await.unwrap());
-    add_to_mqtt(&first, &format!("tls_client_ca = {:?}", Authority::new(site.0.path(), "devices").file));
+    first
+        .configure(
+            "mqtt",
+            &format!("tls_client_ca = {:?}", Authority::new(machines.0.path(), "devices").file),
+        )
+        .unwrap();
     start(&mut first).await;
     edge.install(&invitation.join()).await.unwrap();
     start(&mut edge).await;

@@ -2,6 +2,7 @@
 
 mod server;
 
+use super::{output, wait_for_level, wait_for_voters};
 use std::{env, fs, path::Path};
 
 use harness::cluster::{Node, READY_LIMIT, find_binary, wait_until};
@@ -9,7 +10,7 @@ use rand::Rng as _;
 use tokio::process::Command;
 
 use self::server::{KEY_ID, S3, SECRET};
-use super::{Site, json, printed, start};
+use super::{Machines, json, printed, start};
 
 const PAGE: &str = "../../docs/operate/backup-restore.md";
 const SKIPPED: &str = "skipped: scripts/setup.sh --interop installs SeaweedFS only with micromamba";
@@ -27,8 +28,8 @@ struct Operator<'a> {
 }
 
 impl<'a> Operator<'a> {
-    fn new(site: &'a Site, s3: &S3) -> Self {
-        let dir = site.0.path();
+    fn new(machines: &'a Machines, s3: &S3) -> Self {
+        let dir = machines.0.path();
         fs::write(dir.join("s3.key"), access_key(SECRET)).unwrap();
         Self { dir, endpoint: s3.endpoint(), ca: s3.ca(), invitation: String::new() }
     }
@@ -92,40 +93,26 @@ fn access_key(secret: &str) -> String {
     format!("AWS_ACCESS_KEY_ID={KEY_ID}\nAWS_SECRET_ACCESS_KEY={secret}\n")
 }
 
-async fn wait_for_voters(node: &Node, count: usize) {
-    let has_them = async || {
-        let status = json(node, "cluster status").await;
-        let voters = status["nodes"].as_array().unwrap().iter().filter(|node| node["member"] == "voter");
-        Ok((voters.count() == count && status["level"].as_u64() >= Some(9)).then_some(()))
-    };
-    wait_until("the cluster has its voters and its level", READY_LIMIT, has_them).await.unwrap();
-}
-
 async fn urls(node: &Node) -> Vec<String> {
     let listed = json(node, "backup list").await;
     let verified = listed["backups"].as_array().unwrap().iter().filter(|backup| backup["verified"] == true);
     verified.map(|backup| backup["url"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Returns all output of a command, whatever its exit status.
-async fn output(node: &Node, line: &str) -> String {
-    let output = node.cli(&line.split(' ').collect::<Vec<_>>()).output().await.unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-}
-
 #[tokio::test]
 async fn a_cluster_that_has_lost_all_three_machines_returns_from_s3_by_the_manual() {
-    let site = Site::new();
-    let Some(s3) = S3::start(site.0.path()).await else { return eprintln!("{SKIPPED}") };
-    let mut operator = Operator::new(&site, &s3);
-    let (first, invitation) = site.first_node().await;
+    let machines = Machines::new();
+    let Some(s3) = S3::start(machines.0.path()).await else { return eprintln!("{SKIPPED}") };
+    let mut operator = Operator::new(&machines, &s3);
+    let (first, invitation) = machines.first_node().await;
     fs::rename(first.dir().join("ca"), operator.dir.join("ca")).unwrap();
-    let mut lost = [first, site.machine(2), site.machine(3)];
+    let mut lost = [first, machines.machine(2), machines.machine(3)];
     for node in &mut lost[1..] {
         node.install(&invitation.join()).await.unwrap();
         start(node).await;
     }
     wait_for_voters(&lost[0], 3).await;
+    wait_for_level(&lost[0]).await;
     operator.schedule(&mut lost).await;
 
     json(&lost[0], "cluster settings --retention 90d").await;
@@ -146,7 +133,7 @@ async fn a_cluster_that_has_lost_all_three_machines_returns_from_s3_by_the_manua
         fs::remove_dir_all(node.dir()).unwrap();
     }
 
-    let mut new = [4, 5, 6].map(|number| site.machine(number));
+    let mut new = [4, 5, 6].map(|number| machines.machine(number));
     let invited = operator.follow("From S3", 0, &mut new[0]).await;
     let words = invited.split_once("carillon join ").unwrap().1.split_whitespace();
     operator.invitation = words.take(2).collect::<Vec<_>>().join(" ");
@@ -154,6 +141,7 @@ async fn a_cluster_that_has_lost_all_three_machines_returns_from_s3_by_the_manua
         operator.follow("From S3", 1, node).await;
     }
     wait_for_voters(&new[0], 3).await;
+    wait_for_level(&new[0]).await;
 
     let [api, ca] = [Node::address(new[2].ports.api), new[2].dir().join("ca.pem").display().to_string()];
     let status = json(&new[2], &format!("status {push} --api {api} --ca {ca} --token {token}")).await;
@@ -168,12 +156,13 @@ async fn a_cluster_that_has_lost_all_three_machines_returns_from_s3_by_the_manua
 
 #[tokio::test]
 async fn a_failing_bucket_is_a_finding_and_the_next_backup_removes_old_ones_and_leftovers() {
-    let site = Site::new();
-    let Some(mut s3) = S3::start(site.0.path()).await else { return eprintln!("{SKIPPED}") };
-    let (node, _) = site.first_node().await;
+    let machines = Machines::new();
+    let Some(mut s3) = S3::start(machines.0.path()).await else { return eprintln!("{SKIPPED}") };
+    let (node, _) = machines.first_node().await;
     wait_for_voters(&node, 1).await;
+    wait_for_level(&node).await;
     let mut nodes = [node];
-    Operator::new(&site, &s3).schedule(&mut nodes).await;
+    Operator::new(&machines, &s3).schedule(&mut nodes).await;
     let [node] = nodes;
     json(&node, "cluster settings --backup-every 0s --backup-keep 1 --backup-s3-checksums true").await;
     let good = json(&node, "backup now").await["url"].as_str().unwrap().to_owned();
@@ -199,7 +188,7 @@ async fn a_failing_bucket_is_a_finding_and_the_next_backup_removes_old_ones_and_
     assert!(!s3.request("GET", "?uploads=", "").await.contains(id));
     assert_eq!(s3.request("GET", "", "").await.matches("<Key>carillon/carillon-").count(), 2);
     let mut verify = node.cli(&["backup", "verify", "--from", &newest, "--identity", "backup.key"]);
-    verify.args(["--s3-endpoint", &s3.endpoint(), "--s3-ca", &s3.ca()]).current_dir(site.0.path());
+    verify.args(["--s3-endpoint", &s3.endpoint(), "--s3-ca", &s3.ca()]).current_dir(machines.0.path());
     verify.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
     assert!(printed(verify).await.contains("a complete backup"));
 

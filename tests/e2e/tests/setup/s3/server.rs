@@ -7,7 +7,8 @@ use std::{
 };
 
 use harness::{
-    cluster::{Node, Ports, READY_LIMIT, wait_until},
+    back_end::until,
+    cluster::{Node, Ports},
     programs::installed,
 };
 use serde_json::json;
@@ -46,8 +47,10 @@ impl S3 {
         let mut server = Self { dir, ports, tls_port: a.http, process: None };
         server.launch();
         for (path, body) in [("", ""), ("/ready", "x")] {
-            let is_stored = async || Ok(server.curl("PUT", path, body).await.status.success().then_some(()));
-            wait_until("the S3 server accepts writes", READY_LIMIT, is_stored).await.unwrap();
+            until("the S3 server accepts writes", async || {
+                server.curl("PUT", path, body).await.status.success()
+            })
+            .await;
         }
         Some(server)
     }
