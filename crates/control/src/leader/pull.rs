@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, Message, PushId, PushKind, TerminalNo, TerminalSet,
+    Epoch, Feature, Message, PushId, PushKind, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{
         After, Deliver, Owed, OwedMany, OwedPush, PAGES_MAX, PageRequest, RefuseReason, RetainedAsk,
@@ -151,9 +151,16 @@ impl Pulls {
             }
             if !pages.is_empty() {
                 let mut many = OwedMany::new(pages, |push, no| handed.add_one(push, no));
+                let link = of_link[0].link;
+                // The single pulls of an older edge are queued too, if they have waited for their terminal's record.
+                if !roster.edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::BatchedPulls)) {
+                    for page in many.pages().into_iter().flatten() {
+                        cx.out.deliver(link, Deliver::Owed(page));
+                    }
+                    continue;
+                }
                 reads_left -= small.len();
                 many.messages = messages(&cx.tables, small);
-                let link = of_link[0].link;
                 // Send metadata only for identity pushes. Topic backlogs mostly belong to consumers that do not ask for
                 // it.
                 let personal = many.messages.iter().filter(|(_, message)| message.kind == PushKind::Identity);

@@ -85,3 +85,19 @@ fn pulls_beyond_the_bound_of_the_queue_are_served_before_the_next_event() {
     assert!(!is_served(pull::QUEUED_MAX));
     assert!(is_served(1));
 }
+
+#[test]
+fn a_pull_that_waits_for_its_terminals_record_gets_a_single_page_at_an_older_edge() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let link = w.link_edge_at(1, Level::V0_2);
+    let no = w.register(&["tv-1"])[0];
+    let push = w.push_to(&["tv-1"]);
+    w.commits = false;
+    w.bind_request(link, "tv-1", 0);
+    let epoch = w.bound(link).unwrap().epoch;
+    w.ask_for_page(link, no, epoch, PushId(0));
+    assert_eq!(w.page(link), None);
+    w.commit_held();
+    assert_eq!(owed(w.page(link)), Some(vec![push]));
+}
