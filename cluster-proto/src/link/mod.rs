@@ -34,13 +34,16 @@ mod control;
 mod deliver;
 mod inbox;
 mod lanes;
+mod legacy;
 mod metadata;
 mod pages;
 mod session;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::{control::*, deliver::*, inbox::*, lanes::*, metadata::*, pages::*, session::*};
+pub use self::{
+    control::*, deliver::*, inbox::*, lanes::*, legacy::ForLevel, metadata::*, pages::*, session::*,
+};
 use crate::{Incarnation, Level, NodeId};
 pub use crate::{addresses::NodeAddresses, listener::ListenerKind};
 

@@ -40,7 +40,7 @@ pub(super) fn ask(
         // A login without an issue time counts as older than any revocation.
         let shown = denial::ProvenCredential { app, terminal, no: None, issued_at: issued_at.unwrap_or(1) };
         let is_bridge = cx.tables.bridge_with(app, terminal).is_some();
-        let reason = denial::reason(&cx.tables, &roster.edges, link, &shown);
+        let reason = denial::reason(&cx.tables, &shown);
         cx.out.refuse(link, request, if is_bridge { RefuseReason::NotAuthorized } else { reason });
     };
     match ask.at(cx.tables.level()) {

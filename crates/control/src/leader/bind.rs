@@ -144,14 +144,14 @@ impl Binder<'_> {
     /// connection quota.
     fn refusal(
         &self,
-        BindRequest { link, bind, ordered, .. }: &BindRequest,
+        BindRequest { bind, ordered, .. }: &BindRequest,
         has_place: bool,
     ) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
         if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
             let Bind { app, ref terminal, no, credential_issued_at: issued_at, .. } = *bind;
             let shown = denial::ProvenCredential { app, terminal, no, issued_at };
-            return Some(denial::reason(&self.cx.tables, &self.roster.edges, *link, &shown));
+            return Some(denial::reason(&self.cx.tables, &shown));
         }
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
             return Some(RefuseReason::Unavailable);
@@ -377,7 +377,7 @@ impl Binder<'_> {
             || matches!(job.stage, Stage::Opening(_))
             || self.dispatch.precedence.has_message_of(Slot::of_publisher(key.0, &key.1));
         let resumed = numbered.filter(|_| opened.present);
-        let leftovers = (follows && edge.supports(Feature::MessageOrder))
+        let leftovers = follows
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
         let shut_out = match job.stage {
             Stage::Admitted => None,
@@ -389,11 +389,7 @@ impl Binder<'_> {
         match shut_out.or(too_long) {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
             None => {
-                let knows_copies = edge.supports(Feature::CopyPerSubscription);
-                let mut bound = self.replace_binding(&job, old, numbered, opened);
-                for delivery in bound.outbound.iter_mut().filter(|it| !knows_copies && it.stage.is_begun()) {
-                    delivery.stage = OutboundStage::Begun;
-                }
+                let bound = self.replace_binding(&job, old, numbered, opened);
                 answer(&mut self.cx.out, &job.asked, bound, in_parts, leftovers);
             }
         }

@@ -133,17 +133,12 @@ impl Bridges {
             let setup = cx.tables.bridge_record(&bridge.terminal).setup;
             placed.push(((bridge, edge), setup));
         }
-        let links: Vec<_> = edges.welcome_links().filter(|(_, level)| level.has(Feature::Bridges)).collect();
-        let (before, known) =
-            std::mem::replace(&mut self.told, (placed, links.iter().map(|(link, _)| *link).collect()));
+        let links = edges.welcome_links().map(|(link, _)| link).collect();
+        let (before, known) = std::mem::replace(&mut self.told, (placed, links));
         let placed = &self.told.0;
-        for (link, level) in links.into_iter().filter(|(link, _)| *placed != before || !known.contains(link))
+        for (link, _) in edges.welcome_links().filter(|(link, _)| *placed != before || !known.contains(link))
         {
-            let frame = match level.has(Feature::BridgeRecords) {
-                true => LeaderControl::BridgesWithSetup(placed.clone()),
-                false => LeaderControl::Bridges(placed.iter().map(|(placed, _)| placed.clone()).collect()),
-            };
-            cx.out.control(link, frame);
+            cx.out.control(link, LeaderControl::BridgesWithSetup(placed.clone()));
         }
     }
 }

@@ -87,7 +87,7 @@ impl Cluster {
         // settings.
         let before = std::mem::replace(&mut self.settings, cx.tables.shared_settings());
         if !Arc::ptr_eq(&before, &self.settings) {
-            for (link, _) in edges.welcome_links().filter(|(_, level)| level.has(Feature::SharedSettings)) {
+            for (link, _) in edges.welcome_links() {
                 cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&self.settings)));
             }
         }
@@ -103,8 +103,7 @@ impl Cluster {
 
     fn send_public_tls<'a>(&self, out: &mut Output, edges: impl IntoIterator<Item = &'a Edge>) {
         let Some(public_tls) = &self.public_tls else { return };
-        for link in edges.into_iter().filter(|edge| edge.supports(Feature::Acme)).filter_map(|edge| edge.link)
-        {
+        for link in edges.into_iter().filter_map(|edge| edge.link) {
             out.control(link, LeaderControl::PublicTls(Box::new(public_tls.clone())));
         }
     }

@@ -1,10 +1,8 @@
 //! Chooses the reason for refusing a credential that has become invalid: it was revoked, or its terminal or app was
 //! deleted.
 
-use cluster_proto::{AppId, Feature, TerminalId, TerminalNo, link::RefuseReason};
+use cluster_proto::{AppId, TerminalId, TerminalNo, link::RefuseReason};
 use tables::{Standing, Tables};
-
-use super::{edges::Edges, event::LinkId};
 
 /// A credential that a client has presented, and that has been verified.
 pub(super) struct ProvenCredential<'a> {
@@ -16,15 +14,10 @@ pub(super) struct ProvenCredential<'a> {
     pub(super) issued_at: u64,
 }
 
-/// Returns the most specific reason for a refusal that the client may learn and that the link's level supports.
-pub(super) fn reason(
-    tables: &Tables,
-    edges: &Edges,
-    link: LinkId,
-    shown: &ProvenCredential<'_>,
-) -> RefuseReason {
+/// Returns the most specific reason for a refusal that the client may learn.
+pub(super) fn reason(tables: &Tables, shown: &ProvenCredential<'_>) -> RefuseReason {
     let ProvenCredential { app, terminal, no, issued_at } = *shown;
-    if issued_at == 0 || !edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::LastConnections)) {
+    if issued_at == 0 {
         return RefuseReason::NotAuthorized;
     }
     match tables.standing(app, terminal, issued_at) {

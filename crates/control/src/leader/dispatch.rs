@@ -482,9 +482,7 @@ fn send_other_audience(
     audience: &TerminalSet,
     targets: &TerminalSet,
 ) {
-    let Some(edge) = roster.edges.get(node).filter(|edge| edge.supports(Feature::ExactOutcomes)) else {
-        return;
-    };
+    let Some(edge) = roster.edges.get(node) else { return };
     let (Some(link), Some(at_edge)) = (edge.live_link(), roster.by_edge().get(&node)) else { return };
     let others = (audience & &at_edge.bound) - targets;
     if !others.is_empty() {
@@ -514,7 +512,7 @@ fn send(
         message: message.cloned(),
         ..PushDelivery::new(push.head, targets)
     };
-    let frame = match timing.filter(|_| edge.supports(Feature::DeliveryTiming)) {
+    let frame = match timing {
         Some(timing) => Deliver::Timed(delivery, timing),
         None => Deliver::Push(delivery),
     };

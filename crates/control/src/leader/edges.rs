@@ -234,7 +234,8 @@ impl Edge {
         self.watching.filter(|link| self.live_link() == Some(*link) && self.supports(Feature::InlineMetadata))
     }
 
-    /// Returns whether the link has this feature. The sender must check this before it uses a newer frame.
+    /// Returns whether the link has this feature. The sender must check this before it uses a newer frame
+    /// that [`cluster_proto::link::ForLevel`] does not translate.
     pub(super) fn supports(&self, feature: Feature) -> bool {
         self.caller.level.has(feature)
     }
@@ -432,7 +433,7 @@ impl Edges {
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
         edge.heard_ms = cx.now.mono_ms;
-        let is_back = !edge.is_starting() && edge.supports(Feature::WelcomeBack);
+        let is_back = !edge.is_starting();
         edge.phase = Phase::Resuming(Resume::default());
         edge.last_publish = None;
         let welcome = Welcome {
@@ -445,15 +446,15 @@ impl Edges {
             now_ms: LeaderMs(cx.now.wall_ms),
         };
         let settings = cx.tables.shared_settings();
-        if edge.supports(Feature::SharedSettings) && *settings != SharedSettings::default() {
+        if *settings != SharedSettings::default() {
             cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&settings)));
         }
         let frame =
             if is_back { LeaderControl::WelcomeBack(welcome) } else { LeaderControl::Welcome(welcome) };
         cx.out.control(link, frame);
         logins::welcome(cx, link, edge.caller.level);
-        super::events::welcome(cx, link, edge.caller.level);
-        tell_keys(cx, edge, link);
+        super::events::welcome(cx, link);
+        tell_keys(cx, link);
         Some(receipts)
     }
 
@@ -462,7 +463,7 @@ impl Edges {
         // Keys let an edge admit terminals, so they must not precede the settings and logins of its Welcome.
         for edge in self.edges.values().filter(|edge| !edge.is_starting()) {
             if let Some(link) = edge.link {
-                tell_keys(cx, edge, link);
+                tell_keys(cx, link);
             }
         }
     }
@@ -652,9 +653,9 @@ fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
 }
 
 /// Sends the revocations and then the keys. An edge without keys accepts no token, so no revoked token gets in.
-fn tell_keys(cx: &mut Context, edge: &Edge, link: LinkId) {
+fn tell_keys(cx: &mut Context, link: LinkId) {
     let revocations = cx.tables.revocations();
-    if !revocations.is_empty() && edge.supports(Feature::AccessRecords) {
+    if !revocations.is_empty() {
         cx.out.control(link, LeaderControl::RevokedTokens(revocations));
     }
     cx.out.control(link, LeaderControl::Keys(cx.tables.public_keys()));

@@ -1,7 +1,7 @@
 //! Sends edges each app's choice of which terminal events to record. Edges select the matching events themselves,
 //! except among the PUBLISH packets that reach the leader anyway.
 
-use cluster_proto::{AppId, Feature, Level, event::Choices, link::LeaderControl};
+use cluster_proto::{AppId, Level, event::Choices, link::LeaderControl};
 use fabric_core::subscriptions::filter;
 
 use super::{context::Context, event::LinkId};
@@ -15,7 +15,7 @@ impl Chosen {
     pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         if cx.tables.event_choices_changed() != self.0.changes {
             self.0 = cx.tables.event_choices();
-            links.for_each(|(link, level)| tell(cx, link, level, &self.0));
+            links.for_each(|(link, _)| cx.out.control(link, LeaderControl::Events(self.0.clone())));
         }
     }
 
@@ -25,15 +25,8 @@ impl Chosen {
 }
 
 /// Sends the choices on a new link, before any terminal is bound over it.
-pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
+pub(super) fn welcome(cx: &mut Context, link: LinkId) {
     if cx.tables.event_choices_changed() > 0 {
-        let choices = cx.tables.event_choices();
-        tell(cx, link, level, &choices);
-    }
-}
-
-fn tell(cx: &mut Context, link: LinkId, level: Level, choices: &Choices) {
-    if level.has(Feature::Events) {
-        cx.out.control(link, LeaderControl::Events(choices.clone()));
+        cx.out.control(link, LeaderControl::Events(cx.tables.event_choices()));
     }
 }

@@ -381,7 +381,7 @@ pub(super) fn published(
     result: Answer,
 ) {
     let Publishing { link, seq, refused, topic, publisher } = publishing;
-    delays::announce(cx, edges, (link, seq), result.iter().enumerate());
+    delays::announce(cx, (link, seq), result.iter().enumerate());
     await_outcome(cx, &mut dispatch.precedence, publisher, &result);
     // Match the best-effort filters now, as dispatch does: one that was added just before the PUBLISH may have reached
     // the leader after it.

@@ -61,14 +61,14 @@ impl SentToEdges {
             || (before.counts.changes, &before.apps, before.is_paused)
                 != (self.counts.changes, &self.apps, self.is_paused);
         let serials = voided_since(&cx.tables, before.counts.voided, self.counts.voided);
-        for (link, level) in links.filter(|(_, level)| level.has(Feature::Logins)) {
+        for (link, level) in links {
             if has_changed && level.has(Feature::OrderedRevocations) {
                 let logins = Box::new(cx.tables.logins_in_force());
                 cx.out.deliver(link, Deliver::Logins(logins, cx.tables.apps()));
             } else if has_changed {
                 tell_logins(cx, link, level);
             }
-            if self.has_sign_outs && !before.has_sign_outs && level.has(Feature::SignIns) {
+            if self.has_sign_outs && !before.has_sign_outs {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
             // An edge assumes that no user was voided only if its keys arrive before any login configuration. The two
@@ -77,7 +77,7 @@ impl SentToEdges {
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
             }
-            if level.has(Feature::OrderedRevocations) && !serials.is_empty() {
+            if !serials.is_empty() {
                 cx.out.deliver(link, Deliver::UsersVoided(serials.clone()));
             }
         }
@@ -112,16 +112,16 @@ impl SentToEdges {
 
 /// Sends the login state on a new link. This must precede the keys, without which an edge admits no terminal.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
-    if level.has(Feature::SignIns) && cx.tables.has_sign_outs(AppId::DEFAULT) {
+    if cx.tables.has_sign_outs(AppId::DEFAULT) {
         cx.out.control(link, LeaderControl::HasSignOuts);
     }
     let counts = cx.tables.login_counts();
-    if counts == LoginCounts::default() || !level.has(Feature::Logins) {
+    if counts == LoginCounts::default() {
         return;
     }
     tell_logins(cx, link, level);
     cx.out.control(link, LeaderControl::UsersVoided(counts.voided));
-    if level.has(Feature::OrderedRevocations) && counts.voided > 0 {
+    if counts.voided > 0 {
         cx.out.control(link, LeaderControl::RecentlyVoided(voided_since(&cx.tables, 0, counts.voided)));
     }
 }

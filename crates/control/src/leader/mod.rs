@@ -93,7 +93,7 @@ mod withheld;
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Feature, NodeId, PushId,
+    NodeId, PushId,
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
@@ -247,9 +247,7 @@ impl Leader {
             }
             Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
             Event::AttributesChanged(nos) => {
-                self.logins.attributes_changed(cx, nos, |no| {
-                    self.roster.link_supporting(no, Feature::OrderedRevocations)
-                });
+                self.logins.attributes_changed(cx, nos, |no| self.roster.link_of(no));
             }
             Event::AgreementChanged => {
                 cx.read_settings();

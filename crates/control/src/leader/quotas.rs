@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, Feature, command::Quotas, link::LeaderControl};
+use cluster_proto::{AppId, command::Quotas, link::LeaderControl};
 use fabric_core::{
     link::Presence,
     token_bucket::{Rate, TokenBucket},
@@ -77,8 +77,7 @@ impl AppQuotas {
         let frame = LeaderControl::DroppingApps(apps.clone());
         if apps != self.dropping {
             self.dropping = apps;
-            let told =
-                edges.iter().filter(|(_, edge)| edge.supports(Feature::DeniedPublish) && !edge.is_starting());
+            let told = edges.iter().filter(|(_, edge)| !edge.is_starting());
             told.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
         }
         frame
@@ -90,9 +89,7 @@ impl AppQuotas {
         let frame = LeaderControl::SubscriptionQuotas(quotas.clone());
         if quotas != self.subscriptions {
             self.subscriptions = quotas;
-            let told = edges
-                .iter()
-                .filter(|(_, edge)| edge.supports(Feature::SubscriptionQuotas) && !edge.is_starting());
+            let told = edges.iter().filter(|(_, edge)| !edge.is_starting());
             told.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
         }
         frame

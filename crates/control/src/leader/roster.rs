@@ -211,8 +211,7 @@ impl Roster {
         reason: UnbindReason,
     ) -> bool {
         let Binding { app, edge, epoch, .. } = binding;
-        let knows_frame = self.edges.get(edge).is_some_and(|edge| edge.supports(Feature::OrderedRevocations));
-        if let Some(link) = self.edges.link(edge).filter(|_| knows_frame) {
+        if let Some(link) = self.edges.link(edge) {
             out.deliver(link, Deliver::Close(app, terminal.clone(), epoch, reason));
         }
         self.ask_to_unbind(out, app, terminal, binding, reason)
@@ -226,9 +225,7 @@ impl Roster {
         terminal: Option<TerminalId>,
         issued_until: u64,
     ) {
-        for (link, _) in
-            self.edges.welcome_links().filter(|(_, level)| level.has(Feature::OrderedRevocations))
-        {
+        for (link, _) in self.edges.welcome_links() {
             cx.out.deliver(link, Deliver::Revoke(app, terminal.clone(), issued_until));
         }
         self.edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });

@@ -8,7 +8,6 @@ pub(crate) mod quic;
 mod session;
 
 use std::{
-    convert::identity,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -20,11 +19,11 @@ use anyhow::{Result, bail};
 use cluster_proto::{
     Feature, Level,
     join::Enrolment,
-    link::{EdgeControl, Fetch, Hello, LeaderControl, Payload},
+    link::{EdgeControl, Fetch, ForLevel, Hello, LeaderControl, Payload},
 };
 use net::{
     Identity,
-    link::{Duties, Duty, Sink, Source, carry, carry_some},
+    link::{Duties, Duty, Sink, Source, carry_some},
 };
 use raft_store::ControlGroup;
 use serde::{Serialize, de::DeserializeOwned};
@@ -87,7 +86,8 @@ impl Link {
         let _outlet = actor.relays.list(self.id, sender.outlet());
         let replies = sender.session.downgrade();
         actor.opened.send(Opened(self.id, sender, hello.clone())).await?;
-        let screen = Arc::new(Screen::new(hello.edge, self.caller.level));
+        let level = self.caller.level;
+        let screen = Arc::new(Screen::new(hello.edge, level));
         let mut tasks = JoinSet::new();
         // Health (8 tasks): serves one inbound connection.
         tasks.spawn(session::read(
@@ -97,13 +97,17 @@ impl Link {
             self.handle.clone(),
             self.reads.clone(),
         ));
-        tasks.spawn(tell(queues.session, session.to_edge, screened(&screen, Screen::reply)));
+        tasks.spawn(tell(
+            queues.session,
+            session.to_edge,
+            translated(level, screened(&screen, Screen::reply)),
+        ));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
-        let (link, relayed) = ((hello.edge, self.id, self.caller.level), watch::Sender::new(0));
+        let (link, relayed) = ((hello.edge, self.id, level), watch::Sender::new(0));
         tasks.spawn(published::read(self.id, publish.from_edge, actor.work.clone(), relayed.subscribe()));
         let relay = published::relay(link, transient.from_edge, self.handle.clone(), relayed);
         tasks.spawn_on(relay, self.handle.relay_thread());
-        tasks.spawn(tell(queues.published, publish.to_edge, Some));
+        tasks.spawn(tell(queues.published, publish.to_edge, translated(level, Some)));
         tasks.spawn(tell(queues.transient, transient.to_edge, screened(&screen, Screen::transient)));
         let screen_payload = screened(&screen, Screen::payload);
         let read = move |fetch| screen_payload(read_payload(&tables, fetch));
@@ -121,7 +125,7 @@ impl Link {
             bail!("the edge closed the link")
         };
         let tell_control = async {
-            carry(Source::Queue(queues.control), &mut control.to_edge, identity).await?;
+            carry_some(Source::Queue(queues.control), &mut control.to_edge, translated(level, Some)).await?;
             control.to_edge.finish().await?;
             farewell.await;
             bail!("the leader closed the link")
@@ -129,9 +133,9 @@ impl Link {
         tokio::select! {
             biased;
             ended = tell_control => ended,
-            ended = until_unwelcome(self.handle.group(), &self.peer, self.caller.level, &hello) => ended,
+            ended = until_unwelcome(self.handle.group(), &self.peer, level, &hello) => ended,
             ended = hear_control => ended,
-            ended = tell(queues.deliver, deliver, screened(&screen, Screen::deliver)) => ended,
+            ended = tell(queues.deliver, deliver, translated(level, screened(&screen, Screen::deliver))) => ended,
             Some(ended) = tasks.join_next() => ended?,
         }
     }
@@ -152,6 +156,11 @@ impl Link {
         };
         async { tokio::try_join!(hear, tell(answers, to_edge, Some)).map(|((), ())| ()) }
     }
+}
+
+/// Returns a closure that translates a frame for the link's level, and passes the result to `screen`.
+fn translated<T: ForLevel>(level: Level, screen: impl Fn(T) -> Option<T>) -> impl Fn(T) -> Option<T> {
+    move |frame| screen(frame.for_level(level)?)
 }
 
 /// Returns a closure that calls `method` on a shared `screen`, so that the task of one stream can own it.

@@ -2,14 +2,13 @@
 //! close the link, and be sent the same frame on the next link.
 //!
 //! Such an edge treats a withheld push as purged and reports nothing, so the push stays pending for its terminals.
-//! Inbox replies also omit a wake service that the edge cannot decode.
 
 use std::sync::Once;
 
 use cluster_proto::{
     Feature, Level, Message, NodeId,
     limits::{FRAME_LEN_MAX, MQTT_PACKET_LEN_DEFAULT},
-    link::{Deliver, InboxReply, Payload, SessionReply, SessionReplyBody, Transient},
+    link::{Deliver, Payload, SessionReply, SessionReplyBody, Transient},
 };
 
 /// The largest payload for an older edge. The rest of its frame is left to the sets of terminals.
@@ -47,11 +46,6 @@ impl Screen {
 
     pub(super) fn reply(&self, mut reply: SessionReply) -> Option<SessionReply> {
         self.remove_retained(&mut reply);
-        if let SessionReplyBody::Inbox(inbox) = &mut reply.body
-            && let InboxReply::Address { service, .. } = &mut **inbox
-        {
-            service.take_if(|service| service.since() > self.level);
-        }
         Some(reply)
     }
 
@@ -99,7 +93,6 @@ mod tests {
         codec::encoded_len,
         limits::MQTT_PACKET_LEN_MAX,
         link::{Order, PushDelivery, RetainedMessage},
-        wake::Service,
     };
 
     use super::*;
@@ -145,22 +138,6 @@ mod tests {
     fn an_older_edge_is_sent_no_frame_that_it_cannot_read() {
         let lens = frame_lens(Level::V0_3, OLD_PAYLOAD_LEN_MAX + 1);
         assert!(lens.iter().all(|len| *len < 100), "{lens:?}");
-    }
-
-    #[test]
-    fn an_older_edge_is_not_told_of_a_service_that_it_cannot_decode() {
-        let reply = |service| SessionReply {
-            request: 1,
-            body: SessionReplyBody::Inbox(Box::new(InboxReply::Address { service, vapid_public_key: None })),
-        };
-        for (level, service, is_told) in [
-            (Level::V0_3, Service::Webhook, false),
-            (Level::V0_3, Service::Fcm, true),
-            (Level::V0_4, Service::Webhook, true),
-        ] {
-            let screened = Screen::new(NodeId(2), level).reply(reply(Some(service)));
-            assert_eq!(screened, Some(reply(is_told.then_some(service))));
-        }
     }
 
     #[test]

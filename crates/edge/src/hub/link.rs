@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{Feature, Level, link::EdgeControl};
+use cluster_proto::{
+    Feature, Level,
+    link::{EdgeControl, ForLevel},
+};
 use fabric_core::link::{EdgeLink, EdgeState};
 
 use super::{
@@ -83,7 +86,10 @@ impl Link {
         }
     }
 
+    /// Like [`Self::send`], but omits a frame that a leader of the connection's level does not know.
     pub(super) fn send_control(&self, cx: &mut Context, frame: EdgeControl) {
-        self.send(cx, ToLeader::Control(frame));
+        if let Some(frame) = self.level.and_then(|level| frame.for_level(level)) {
+            cx.actions.push(Action::Send(ToLeader::Control(frame)));
+        }
     }
 }

@@ -230,7 +230,7 @@ impl Hub {
     /// Sends the bridges' counters and states to the leader. Bridges exist only if the leaders support them.
     pub(crate) fn report_bridges(&mut self, reports: Vec<BridgeReport>, states: Vec<BridgeState>) {
         let link = &self.linked.link;
-        if link.is_welcome() && !reports.is_empty() && link.supports(Feature::BridgeRecords) {
+        if link.is_welcome() && !reports.is_empty() {
             link.send_control(&mut self.cx, EdgeControl::BridgeReports(reports));
         }
         if link.is_welcome() && !states.is_empty() {
@@ -395,10 +395,8 @@ impl Hub {
     fn greet(&mut self, hello: EdgeControl) {
         let link = &self.linked.link;
         link.send_control(&mut self.cx, hello);
-        if link.supports(Feature::AnnouncedLevel) {
-            link.send_control(&mut self.cx, EdgeControl::Version(net::version::full().to_owned()));
-            link.send_control(&mut self.cx, EdgeControl::Listeners(self.reached.clone()));
-        }
+        link.send_control(&mut self.cx, EdgeControl::Version(net::version::full().to_owned()));
+        link.send_control(&mut self.cx, EdgeControl::Listeners(self.reached.clone()));
     }
 
     fn welcomed(&mut self, welcome: Welcome) {
@@ -417,9 +415,7 @@ impl Hub {
 
     fn report_public_tls(&mut self) {
         let link = &self.linked.link;
-        if let Some(report) =
-            self.public_tls.as_ref().filter(|_| link.is_welcome() && link.supports(Feature::Acme))
-        {
+        if let Some(report) = self.public_tls.as_ref().filter(|_| link.is_welcome()) {
             link.send_control(&mut self.cx, EdgeControl::PublicTls(report.clone()));
         }
     }

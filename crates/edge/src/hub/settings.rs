@@ -6,7 +6,6 @@
 use std::{mem, sync::Arc};
 
 use cluster_proto::{
-    Feature,
     link::EdgeControl,
     settings::{NodeSettings, SharedSettings},
 };
@@ -58,7 +57,6 @@ impl Settings {
     pub(super) fn report(&mut self, cx: &mut Context, link: &Link) {
         if let Some(own) = self.own.as_mut().filter(|own| own.has_changed().unwrap_or(false))
             && link.is_welcome()
-            && link.supports(Feature::SharedSettings)
         {
             link.send_control(cx, EdgeControl::Settings(own.borrow_and_update().clone()));
         }
@@ -72,9 +70,7 @@ impl Settings {
             cx.ports.push_all(|| ToShard::SettingsChanged);
         }
         let serves_tls = cx.shared.tls.is_none() || cx.shared.terminal_tls().is_some();
-        if mem::replace(&mut self.is_tls_advertised, serves_tls) != serves_tls
-            && link.supports(Feature::SharedSettings)
-        {
+        if mem::replace(&mut self.is_tls_advertised, serves_tls) != serves_tls {
             let served = self.listeners.iter().map(|kind| (*kind, serves_tls || !kind.has_tls()));
             link.send_control(cx, EdgeControl::Served(served.collect()));
         }

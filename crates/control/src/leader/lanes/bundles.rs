@@ -101,7 +101,7 @@ pub(in crate::leader) fn published(
         return not_applied(cx, edges, dispatch, publishing, &Ok(Applied::Duplicate));
     }
     let proposed = messages.heads().enumerate().filter(|(_, message)| message.refused.is_none());
-    delays::announce(cx, edges, (link, seq), proposed.map(|(index, _)| index).zip(applied));
+    delays::announce(cx, (link, seq), proposed.map(|(index, _)| index).zip(applied));
     let (own, mut applied) = (edges.node_of(link), applied.iter());
     let (mut results, mut deferred_upto) = (BundleResults::default(), None);
     for (index, (&Checked { publisher, refused }, message)) in messages.iter().enumerate() {

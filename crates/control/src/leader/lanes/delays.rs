@@ -5,14 +5,13 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Feature, PushId,
+    PushId,
     link::{PublishOutcome, Published},
 };
 use tables::{Applied, FULL_DELAY_MS_MAX, Refusal};
 
 use crate::leader::{
     context::Context,
-    edges::Edges,
     event::{Action, LinkId},
 };
 
@@ -20,7 +19,6 @@ use crate::leader::{
 /// the result of each proposed message, with its index in the bundle.
 pub(super) fn announce<'a>(
     cx: &mut Context,
-    edges: &Edges,
     (link, seq): (LinkId, u64),
     results: impl Iterator<Item = (usize, &'a Applied)> + Clone,
 ) {
@@ -37,12 +35,10 @@ pub(super) fn announce<'a>(
         };
         ms.into_iter().for_each(|ms| *by_delay.entry(ms).or_default() |= 1 << index);
     }
-    if !by_delay.is_empty() && edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::WhenFull)) {
-        // The edge uses only the first delay that it gets for a connection, so send the longest first.
-        for (ms, messages) in by_delay.into_iter().rev() {
-            let result = Ok(PublishOutcome::Delay { messages, ms });
-            cx.out.push(Action::Published(link, Published { seq, result }));
-        }
+    // The edge uses only the first delay that it gets for a connection, so send the longest first.
+    for (ms, messages) in by_delay.into_iter().rev() {
+        let result = Ok(PublishOutcome::Delay { messages, ms });
+        cx.out.push(Action::Published(link, Published { seq, result }));
     }
 }
 

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Assignment, DropReason, Feature, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    DropReason, Feature, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     link::{Deliver, HeldForShare, OutboundStage, Receipt, SharedInFlight},
 };
 use fabric_core::link::Handed;
@@ -126,7 +126,7 @@ impl Shares {
         let Some(link) = roster.link_of(member) else { return };
         for push in held {
             let assignment = self.turns.assignment(share, push);
-            cx.out.deliver(link, reclaim(roster, SharedInFlight { push, share, member }, assignment));
+            cx.out.deliver(link, Deliver::Reclaim(SharedInFlight { push, share, member }, assignment));
         }
     }
 
@@ -315,7 +315,7 @@ impl Shares {
         for &(held, assignment) in reported {
             match self.claim(cx, handed, held.share, held.push, held.member, false) {
                 true => self.turns.set_assignment(held.share, held.push, assignment),
-                false => conflicts.push(reclaim(roster, held, assignment)),
+                false => conflicts.push(Deliver::Reclaim(held, assignment)),
             }
             told.remove(&(held.push, held.share));
         }
@@ -644,16 +644,6 @@ impl Shares {
     /// Returns the drops that must be proposed before the shares are served again.
     pub(in crate::leader) fn take_drops(&mut self) -> Option<Vec<Receipt>> {
         (!self.drops.is_empty()).then(|| std::mem::take(&mut self.drops))
-    }
-}
-
-/// Returns the frame that asks a member's edge to return a push that is still owed to its share. An edge below level 8
-/// gets a withdrawal instead.
-fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>) -> Deliver {
-    let edge = roster.edge_of(held.member).and_then(|node| roster.edges.get(node));
-    match edge.is_some_and(|edge| edge.supports(Feature::ShareAssignments)) {
-        true => Deliver::Reclaim(held, assignment),
-        false => Deliver::WithdrawShared(held),
     }
 }
 

@@ -62,6 +62,7 @@ pub(super) struct World {
     pub(super) now: Now,
     /// The frames that were sent on each link, in order.
     sent: BTreeMap<LinkId, Vec<Sent>>,
+    levels: BTreeMap<LinkId, Level>,
     /// The latest assignment of each push, by link.
     pub(super) assignments: BTreeMap<(LinkId, PushId), Assignment>,
     /// The length of each bundle of assignments.
@@ -104,6 +105,7 @@ impl World {
             term: 1,
             now: START,
             sent: BTreeMap::new(),
+            levels: BTreeMap::new(),
             assignments: BTreeMap::new(),
             assigned_bundles: Vec::new(),
             requests: 0,
@@ -164,6 +166,9 @@ impl World {
     }
 
     pub(super) fn event(&mut self, event: Event) {
+        if let Event::Opened(link, caller, _) = &event {
+            self.levels.insert(*link, caller.level);
+        }
         self.leader.handle(self.now, event);
         while self.leader.restore(self.now) {}
         self.run();
@@ -178,6 +183,7 @@ impl World {
                 return;
             }
             for action in actions {
+                let Some(action) = self.translate(action) else { continue };
                 match action {
                     Action::Control(link, frame) => self.record(link, Sent::Control(frame)),
                     // The fields that these variants add to the plain replies are tested with real edges.
@@ -222,6 +228,18 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Translates a frame for the level of its link, as the link's task does.
+    fn translate(&self, action: Action) -> Option<Action> {
+        let level = |link| self.levels.get(&link).copied().unwrap_or(Level::NEWEST);
+        Some(match action {
+            Action::Control(link, frame) => Action::Control(link, frame.for_level(level(link))?),
+            Action::Session(link, frame) => Action::Session(link, frame.for_level(level(link))?),
+            Action::Published(link, frame) => Action::Published(link, frame.for_level(level(link))?),
+            Action::Deliver(link, frame) => Action::Deliver(link, frame.for_level(level(link))?),
+            other => other,
+        })
     }
 
     fn record_assigned(&mut self, link: LinkId, all: &Bundle<AssignedPush>) {
