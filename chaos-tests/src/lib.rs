@@ -12,33 +12,28 @@
 //! - `operations`: operator procedures; [`evidence::Rollback`]: what restores and recoveries may lose.
 //! - [`upgrade`]: a run that upgrades a cluster from an earlier release.
 //! - [`soak`]: checks that nothing grows during a long run under load.
-//! - [`failover`]: measures how long pushes wait after the leader is killed.
-//! - [`wake_rate`]: measures how fast wakes are sent to the mock services, which [`phones`] sets up.
-//! - [`campaign_latency`]: measures a push with texts and a local time to millions of terminals.
-//! - [`distance`]: measures latency when nodes are far apart; [`slow_line`]: a follower catches up over a slow link.
+//! - [`slow_line`]: checks that a follower catches up over a slow link.
+//! - [`mod@bench`]: benchmarks; [`phones`]: sets up the mock push services; [`program`]: signals and directories.
 //!
 //! Like a user, this crate uses only the product's network protocols and its command line.
 
 pub mod api;
-pub mod campaign_latency;
+pub mod bench;
 pub mod checks;
-pub mod distance;
 mod disturb;
 pub mod evidence;
-pub mod failover;
 pub mod faults;
 pub mod features;
-pub mod growth;
 mod health;
 pub mod load;
 mod long_log;
 mod operations;
 pub mod phones;
+pub mod program;
 pub mod run;
 pub mod scenario;
 pub mod slow_line;
 pub mod soak;
 pub mod terminal;
 pub mod upgrade;
-pub mod wake_rate;
 pub mod world;

@@ -1,8 +1,18 @@
 //! The subcommands of `carillon-load`.
 
+use chaos_tests::bench::Benchmark;
 use clap::{Parser, Subcommand};
 
-use crate::{bench::BenchArgs, fleet::FleetArgs, relay::RelayArgs, report::ReportArgs, scenarios::Scenario};
+use crate::{
+    backup::BackupArgs,
+    bench::BenchArgs,
+    fleet::FleetArgs,
+    looking::LookingArgs,
+    relay::RelayArgs,
+    report::ReportArgs,
+    scenarios::Scenario,
+    status::{StatusArgs, terminals::TerminalsArgs},
+};
 
 /// Puts load on any MQTT broker or on Carillon's push API, and reports the server's CPU and memory cost.
 #[derive(Debug, Parser)]
@@ -13,7 +23,8 @@ Examples:
   carillon-load p2p --pairs 500 --rate 1000 --qos 1 --target 10.0.0.4:1883 --json > p2p.json
   carillon-load push --standard --clients 1000 --cluster .cluster
 
-`carillon-load SCENARIO --help` lists the options of a scenario.")]
+`carillon-load SCENARIO --help` lists the options of a scenario. The benchmarks after `bench` start
+their own nodes, with the program that CARILLON names or the one beside this program.")]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -30,6 +41,16 @@ pub(crate) enum Command {
     Report(ReportArgs),
     /// Runs a set of scenarios against several brokers in turn, and compares them
     Bench(Box<BenchArgs>),
+    #[command(flatten)]
+    Benchmark(Benchmark),
+    /// Measures the cost of tracking the status of broad pushes, in the tables and in a control node
+    Status(StatusArgs),
+    /// Measures a backup, its effect on the latency of pushes, and its restore
+    Backup(BackupArgs),
+    /// Times the console, searches and campaign commands on a cluster with many terminals
+    Looking(LookingArgs),
+    #[command(hide = true)]
+    StatusTerminals(TerminalsArgs),
     #[command(hide = true)]
     Worker,
     #[command(hide = true)]

@@ -1,10 +1,11 @@
 //! `carillon-load`: a load generator that measures a broker's throughput and latency, and their cost in CPU time and
-//! memory.
+//! memory. It also runs the benchmarks, which start their own servers.
 //!
 //! The [`coordinator`] takes worker processes through the steps of one of the [`scenarios`]; [`step`] defines the
 //! messages between them.
 
 mod args;
+mod backup;
 mod bench;
 mod cli;
 mod clock;
@@ -13,6 +14,7 @@ mod figures;
 mod fleet;
 mod http;
 mod latency;
+mod looking;
 mod outcome;
 mod output;
 mod payload;
@@ -20,15 +22,14 @@ mod push_api;
 mod relay;
 mod report;
 mod scenarios;
+mod status;
 mod step;
 mod worker;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::Result;
+use chaos_tests::program::until_interrupted;
 use clap::Parser as _;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    task::LocalSet,
-};
+use tokio::{runtime::Runtime, task::LocalSet};
 
 use self::cli::{Cli, Command};
 
@@ -41,6 +42,12 @@ fn main() -> Result<()> {
         }
         Command::Report(args) => report::run(args),
         Command::Bench(args) => bench::run(&args),
+        Command::Benchmark(benchmark) => benchmark.run(),
+        // Without `run`, because filling the tables blocks for minutes and would delay Ctrl-C.
+        Command::Status(args) => Runtime::new()?.block_on(Box::pin(status::run(&args))),
+        Command::Backup(args) => run(Box::pin(backup::run(&args))),
+        Command::Looking(args) => run(Box::pin(looking::run(args))),
+        Command::StatusTerminals(args) => status::terminals::run(&args),
         Command::Worker => worker::run(),
         Command::Relay(args) => relay::run(args),
     }
@@ -48,18 +55,5 @@ fn main() -> Result<()> {
 
 fn run<T>(scenario: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, async {
-        tokio::select! {
-            outcome = scenario => outcome,
-            // What is dropped with the scenario ends its processes and removes its files.
-            why = interrupted() => bail!(why?),
-        }
-    })
-}
-
-async fn interrupted() -> Result<&'static str> {
-    let mut interrupt = signal(SignalKind::interrupt()).context("install the SIGINT handler")?;
-    let mut terminate = signal(SignalKind::terminate()).context("install the SIGTERM handler")?;
-    tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
-    Ok("interrupted")
+    LocalSet::new().block_on(&runtime, until_interrupted(scenario))
 }

@@ -6,8 +6,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use bench_report::number::measured;
 
-use crate::{args::OutputArgs, outcome::Outcome, report::measured};
+use crate::{args::OutputArgs, outcome::Outcome};
 
 pub(crate) fn write(args: &OutputArgs, outcome: &Outcome) -> Result<()> {
     if let Some(path) = &args.out {
@@ -18,7 +19,7 @@ pub(crate) fn write(args: &OutputArgs, outcome: &Outcome) -> Result<()> {
     io::stdout().lock().write_all(text.as_bytes()).context("print the result")
 }
 
-/// Conditions, figures and warnings, in columns.
+/// Formats the conditions, figures and warnings in columns.
 fn table(outcome: &Outcome) -> String {
     let conditions = outcome.conditions.iter().map(|(name, value)| (name.as_str(), value.clone()));
     let figures =

@@ -3,16 +3,12 @@
 //! The estimate has two bounds: all of the leader's work must fit into its cores, and the work of a single thread into
 //! one core.
 
-use super::{
-    contestants::Subject,
-    document::{cell, markdown},
-    row_results::RowResults,
-    rows::Row,
-};
+use bench_report::{markdown, number::rounded};
+
+use super::{contestants::Subject, document::cell, row_results::RowResults, rows::Row};
 use crate::{
     figures::{CONNECTIONS, CPU_PER_CONNECTIONS, CPU_PER_DELIVERIES, CPU_PER_PUSHES, DELIVERIES, PUSHES},
     outcome::{Figure, Outcome},
-    report::rounded,
 };
 
 const CORES: [usize; 4] = [2, 4, 8, 16];
@@ -114,7 +110,7 @@ pub(super) fn tables(all: &[RowResults], machine: usize) -> String {
     let cost_columns =
         [&["leader's CPU time per operation, µs", "all threads"][..], &FIXED_THREADS.map(|(name, _)| name)]
             .concat();
-    markdown(&rate_columns, &rates) + &markdown(&cost_columns, &costs)
+    markdown::table(&rate_columns, &rates) + &markdown::table(&cost_columns, &costs)
 }
 
 /// How many a second a leader with so many cores can do, and what bounds that.

@@ -4,16 +4,17 @@
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
 
 use anyhow::{Context as _, Result};
+use bench_report::{
+    markdown,
+    number::{measured, ratio, rounded, rounded_ratio},
+};
 
 use super::{
     contestants::Subject,
     row_results::{Judged, RowResults},
     rows::{Measure, Row},
 };
-use crate::{
-    outcome::HARNESS_WAS_BUSY,
-    report::{measured, ratio, rounded, rounded_ratio},
-};
+use crate::outcome::HARNESS_WAS_BUSY;
 
 /// Names of the marks in the document.
 const SUMMARY: &str = "make bench";
@@ -50,50 +51,20 @@ pub(super) fn details(all: &[RowResults]) -> String {
     format!("{}{}\n{PROFILES}", commands(all), warnings(all))
 }
 
-/// Whether the document has its marks: better known before measuring than after.
+/// Fails if the document lacks its marks, so that no run is wasted.
 pub(super) fn check(path: &Path) -> Result<()> {
     filled(path, "", "").map(drop)
 }
 
-/// Replaces what stands between the marks of the document.
+/// Replaces the text between the marks of the document.
 pub(super) fn write(path: &Path, summary: &str, capacity: &str) -> Result<()> {
     fs::write(path, filled(path, summary, capacity)?).with_context(|| format!("write {}", path.display()))
 }
 
 fn filled(path: &Path, summary: &str, capacity: &str) -> Result<String> {
-    let document = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let document = replaced(&document, SUMMARY, summary).with_context(|| {
-        let [begin, end] = marks(SUMMARY);
-        format!(
-            "{} must contain the marks {begin} and {end}, between which the results are written",
-            path.display()
-        )
-    })?;
-    // A document without marks of its own for this gets the summary alone.
-    Ok(replaced(&document, CAPACITY, capacity).unwrap_or(document))
-}
-
-fn marks(name: &str) -> [String; 2] {
-    ["begin", "end"].map(|which| format!("<!-- {name}: {which} -->"))
-}
-
-fn replaced(document: &str, name: &str, text: &str) -> Option<String> {
-    let [begin, end] = marks(name);
-    let (before, rest) = document.split_once(&begin)?;
-    let (_, after) = rest.split_once(&end)?;
-    Some(format!("{before}{begin}\n{text}\n{end}{after}"))
-}
-
-/// Nothing where there are no lines.
-pub(super) fn markdown(columns: &[&str], lines: &[Vec<String>]) -> String {
-    if lines.is_empty() {
-        return String::new();
-    }
-    let mut table = format!("\n| {} |\n{}|\n", columns.join(" | "), "| --- ".repeat(columns.len()));
-    for cells in lines {
-        let _ = writeln!(table, "| {} |", cells.join(" | "));
-    }
-    table
+    let document = markdown::filled(path, SUMMARY, summary)?;
+    // A document without marks for the capacity gets only the summary.
+    Ok(markdown::replaced(&document, CAPACITY, capacity).unwrap_or(document))
 }
 
 fn table(columns: &[&str], rows: &[&RowResults], reader: Reader) -> String {
@@ -108,7 +79,7 @@ fn table(columns: &[&str], rows: &[&RowResults], reader: Reader) -> String {
             lines.push(cells(title.take().unwrap_or_default(), results, measure, reader));
         }
     }
-    markdown(&columns, &lines)
+    markdown::table(&columns, &lines)
 }
 
 fn cells(title: String, results: &RowResults, measure: &Measure, reader: Reader) -> Vec<String> {
@@ -157,11 +128,7 @@ fn verdict(Judged { aim, met, without }: &Judged) -> String {
     let without: Vec<_> = without.iter().map(ToString::to_string).collect();
     let without =
         if without.is_empty() { String::new() } else { format!(", without {}", without.join(" and ")) };
-    match met {
-        Some(true) => format!("{aim}: met{without}"),
-        Some(false) => format!("{aim}: **not met**{without}"),
-        None => format!("{aim}: open"),
-    }
+    bench_report::verdict(aim, *met) + if met.is_some() { &without } else { "" }
 }
 
 fn rows_that_warned(all: &[RowResults], opening: &str, counts: impl Fn(&str) -> bool) -> String {
@@ -184,7 +151,7 @@ fn commands(all: &[RowResults]) -> String {
     text
 }
 
-/// What repeats a row.
+/// Returns the command that repeats a row.
 pub(super) fn command(row: &Row) -> String {
     format!("make bench ONLY={:<16} # carillon-load {}", row.name, row.scenario)
 }
@@ -267,15 +234,6 @@ mod tests {
     fn the_summary_names_rows_that_warned_and_leaves_out_the_details() {
         let text = summary(&results(), "Here.", Reader::Developer);
         assert!(text.ends_with("|\n\nThere were other warnings in `fanout`.\n"), "{text}");
-    }
-
-    #[test]
-    fn only_what_stands_between_the_marks_is_replaced() {
-        let ([begin, end], [other_begin, other_end]) = (marks(SUMMARY), marks(CAPACITY));
-        let after = format!("{other_begin} other {other_end}");
-        let document = format!("before {begin} old {end} {after}");
-        assert_eq!(replaced(&document, SUMMARY, "new"), Some(format!("before {begin}\nnew\n{end} {after}")));
-        assert_eq!(replaced("no marks", SUMMARY, "new"), None);
     }
 
     #[test]

@@ -1,10 +1,9 @@
-//! Describes the machine and the commit of a measurement, times an fsync, and restricts a run to some of the cores.
+//! Times an fsync, and restricts a run to some of the cores.
 
 use std::{
     fs::{self, File},
     io::Write as _,
     path::Path,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -13,46 +12,11 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::report::Spread;
 
-/// What a log writes at least, and how often it is tried.
+/// The smallest write of a log.
 const FSYNC_LEN: usize = 4096;
 const FSYNC_TRIES: usize = 200;
 
-/// The machine, how busy it is, and the commit, in a sentence.
-pub(super) fn conditions() -> String {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let field = |text: &str, name: &str| {
-        let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_default();
-        line.split_once(':').map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
-    };
-    let model = field(&read("/proc/cpuinfo"), "model name");
-    let cores = cores();
-    let memory = field(&read("/proc/meminfo"), "MemTotal");
-    let memory = memory.trim_end_matches(" kB").parse().unwrap_or(0u64) >> 20;
-    let load = read("/proc/loadavg").split(' ').next().unwrap_or_default().to_owned();
-    let kernel = read("/proc/version").split_whitespace().take(3).collect::<Vec<_>>().join(" ");
-    format!(
-        "{cores} cores ({model}), {memory} GiB of memory, load {load} at the start; {kernel}, on {}.",
-        commit()
-    )
-}
-
-/// The commit this was built from, as far as git knows.
-fn commit() -> String {
-    let git = |arguments: &[&str]| {
-        let answer = Command::new("git").args(arguments).output().ok()?;
-        answer.status.success().then(|| String::from_utf8_lossy(&answer.stdout).trim().to_owned())
-    };
-    let commit = git(&["rev-parse", "--short", "HEAD"]).unwrap_or_else(|| "an unknown commit".into());
-    let changed = git(&["status", "--porcelain", "--", "*.rs"]).is_some_and(|files| !files.is_empty());
-    if changed { format!("commit {commit} with changes") } else { format!("commit {commit}") }
-}
-
-/// The cores that this process may use.
-pub(super) fn cores() -> usize {
-    std::thread::available_parallelism().map_or(0, usize::from)
-}
-
-/// While it lives, this thread and the processes that it starts run on some of the cores only.
+/// Restricts this thread and the processes that it starts to some of the cores, until the value is dropped.
 #[derive(Debug)]
 pub(super) struct Confined(CpuSet);
 
@@ -69,12 +33,12 @@ impl Confined {
 
 impl Drop for Confined {
     fn drop(&mut self) {
-        // It was allowed a moment ago.
+        // The thread had this affinity before, so setting it cannot be refused.
         let _ = sched_setaffinity(None, &self.0);
     }
 }
 
-/// The usual time of an fsync in this directory, where the servers' logs will lie.
+/// Returns the median time of an fsync in the directory of the servers' logs.
 pub(super) fn fsync_time(dir: &Path) -> Result<Duration> {
     let path = dir.join("fsync");
     let mut file = File::create(&path).with_context(|| format!("write {}", path.display()))?;
@@ -91,6 +55,8 @@ pub(super) fn fsync_time(dir: &Path) -> Result<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
 
     #[test]

@@ -24,6 +24,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
+use bench_report::{
+    machine::cores,
+    number::{measured, rounded},
+};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::{
@@ -35,9 +39,9 @@ use self::{
 };
 use crate::{args::positive, outcome::Outcome, report};
 
-/// Medians are taken of so many.
+/// The default number of rounds, of which the median is reported.
 const ROUNDS: u32 = 3;
-/// How long a measurement sends, and with `--quick`.
+/// How long a measurement sends by default, and with `--quick`.
 const SECONDS: f64 = 10.0;
 const QUICK_SECONDS: f64 = 3.0;
 
@@ -82,16 +86,16 @@ impl BenchArgs {
         self.seconds.unwrap_or(if self.quick { QUICK_SECONDS } else { SECONDS })
     }
 
-    /// For one server after the other.
+    /// Returns the directory that each server uses in turn.
     fn server_dir(&self) -> PathBuf {
         self.out.join("server")
     }
 }
 
-/// Measures, and writes down what was found, also where some of it failed.
+/// Measures the chosen rows, and writes the results even if some measurements failed.
 pub(crate) fn run(args: &BenchArgs) -> Result<()> {
     let rows = chosen(&args.only)?;
-    let lineup = Lineup::new(&args.contestants, machine::cores())?;
+    let lineup = Lineup::new(&args.contestants, cores())?;
     if let Some(path) = &args.docs {
         document::check(path)?;
     }
@@ -102,7 +106,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
     fs::create_dir_all(&args.out).with_context(|| format!("make the directory {}", args.out.display()))?;
     process::catch_signals()?;
     raise_limits()?;
-    // Of a run that was killed.
+    // A run that was killed may have left a server behind.
     servers::clear(&args.server_dir());
 
     let fsync = machine::fsync_time(&args.out)?;
@@ -120,7 +124,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
     let results = args.out.join("results.md");
     report::write(&outcomes, &plots)?;
     let summary = document::summary(&all, &conditions, Reader::Developer);
-    let capacity = capacity::tables(&all, machine::cores());
+    let capacity = capacity::tables(&all, cores());
     let whole = format!("{summary}{capacity}{}", document::details(&all));
     fs::write(&results, &whole).with_context(|| format!("write {}", results.display()))?;
     if let Some(path) = &args.docs {
@@ -148,7 +152,7 @@ fn chosen<'a>(only: &'a [String]) -> Result<Vec<&'static Row>> {
     Ok(ROWS.iter().filter(|row| only.is_empty() || only.contains(&row.name)).collect())
 }
 
-/// Servers inherit how many files they may open, and not all raise it themselves.
+/// Raises the limit of open files, which servers inherit. Not all of them raise it themselves.
 fn raise_limits() -> Result<()> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).context("raise the limit of open files")
@@ -161,13 +165,13 @@ fn conditions(args: &BenchArgs, lineup: &Lineup, fsync: Duration) -> String {
     let others = if others == rounds { String::new() } else { format!(" ({others} in secondary rows)") };
     format!(
         "{}\nRounds: {rounds}{others}, of {seconds} s each (three times that for batches of pushes and idle nodes). An fsync of 4 KiB: {}. Compared with: {}.",
-        machine::conditions(),
-        report::rounded(fsync.as_secs_f64() * 1e6, "µs"),
+        bench_report::machine::conditions(),
+        rounded(fsync.as_secs_f64() * 1e6, "µs"),
         lineup.versions()
     )
 }
 
-/// All rounds of a row, and how many of its measurements failed: these are told and left out.
+/// Runs all rounds of a row. Failed measurements are printed, counted, and left out of the results.
 fn measure(args: &BenchArgs, lineup: &Lineup, row: &'static Row) -> Result<(RowResults, u32)> {
     say(row.about)?;
     let (subjects, absent) = lineup.of(row.others(), capacity::cores_to_try(row));
@@ -175,7 +179,7 @@ fn measure(args: &BenchArgs, lineup: &Lineup, row: &'static Row) -> Result<(RowR
     let mut failed = 0;
     let rounds = if row.has_aims() { args.rounds() } else { args.other_rounds() };
     for number in 1..=rounds * row.repeats {
-        // NATS needs minutes for what is outstanding, and no aim depends on it.
+        // NATS runs only once: it needs minutes to deliver the outstanding messages, and no aim depends on it.
         for &subject in subjects.iter().filter(|subject| number == 1 || **subject != Subject::Nats) {
             let outcome = run::run(args, lineup, row, subject, number);
             ensure!(
@@ -198,11 +202,11 @@ fn measure(args: &BenchArgs, lineup: &Lineup, row: &'static Row) -> Result<(RowR
     Ok((found, failed))
 }
 
-/// What one measurement found of what the row is about.
+/// Formats the row's figures from one measurement.
 fn line(row: &Row, outcome: &Outcome) -> String {
     let figure = |name: &str| outcome.figures.iter().find(|figure| figure.name == name);
     let figures = row.measures.iter().filter_map(|measure| figure(measure.figure));
-    let figures = figures.map(|one| format!("{} {}", one.name, report::measured(one.value, &one.unit)));
+    let figures = figures.map(|one| format!("{} {}", one.name, measured(one.value, &one.unit)));
     format!("  {}: {}", outcome.broker, figures.collect::<Vec<_>>().join(", "))
 }
 

@@ -2,31 +2,30 @@
 
 use std::collections::BTreeMap;
 
+use bench_report::number::measured;
+
 use super::{
     contestants::{Absence, Subject},
     rows::{Aim, Better, Measure, Row},
 };
-use crate::{
-    outcome::Outcome,
-    report::{Spread, measured},
-};
+use crate::{outcome::Outcome, report::Spread};
 
 #[derive(Debug)]
 pub(super) struct RowResults {
     pub(super) row: &'static Row,
-    /// One for each round.
+    /// One outcome for each round.
     pub(super) outcomes: BTreeMap<Subject, Vec<Outcome>>,
-    /// Why a subject has no outcome, or not all.
+    /// Why a subject lacks some or all of its outcomes.
     pub(super) absent: BTreeMap<Subject, Absence>,
 }
 
-/// An aim, and what became of it.
+/// An aim and its verdict.
 #[derive(Debug, PartialEq)]
 pub(super) struct Judged {
     pub(super) aim: String,
-    /// None: something to compare with is missing.
+    /// `None` if a value to compare with is missing.
     pub(super) met: Option<bool>,
-    /// Other brokers that it is about, and that were not measured.
+    /// The other brokers that the aim refers to and that were not measured.
     pub(super) without: Vec<Subject>,
 }
 
@@ -55,7 +54,7 @@ impl RowResults {
         known.map_or("", |known| known.unit.as_str())
     }
 
-    /// How many times better Carillon is than something that has `other`.
+    /// Returns how many times better Carillon's value is than `other`.
     pub(super) fn advantage(&self, measure: &Measure, other: Option<f64>) -> Option<f64> {
         let own = self.value(Subject::Carillon, measure.figure)?;
         let other = other?;
@@ -66,7 +65,7 @@ impl RowResults {
     pub(super) fn judge(&self, measure: &Measure, aim: Aim) -> Judged {
         let lead = |subject| self.advantage(measure, self.value(subject, measure.figure));
         let reaches = |lead: Option<f64>, times: f64| lead.map(|lead| lead >= times);
-        // The best of them first.
+        // The lead over the best other broker is the smallest, so it comes first.
         let mut leads: Vec<f64> = self.row.peers.iter().copied().filter_map(lead).collect();
         leads.sort_by(f64::total_cmp);
         let unmeasured =
@@ -105,7 +104,7 @@ pub(super) mod tests {
         outcome::{Figure, Outcome},
     };
 
-    /// What the row of this name came to with these values of its first figure.
+    /// Returns results of the named row in which its first figure has these values.
     pub(in crate::bench) fn found(name: &str, values: &[(Subject, &[f64])]) -> RowResults {
         let row = ROWS.iter().find(|row| row.name == name).expect("a row");
         let outcome = |subject: Subject, value: f64| Outcome {

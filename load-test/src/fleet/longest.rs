@@ -2,12 +2,13 @@
 
 use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, rc::Rc, time::Duration};
 
+use harness::http::Request;
 use tokio::{
-    task::{spawn_blocking, spawn_local},
-    time::sleep,
+    task::spawn_local,
+    time::{sleep, timeout},
 };
 
-use crate::{figures::Findings, http};
+use crate::figures::Findings;
 
 /// Each figure with its gauge, in seconds. A node that lacks a gauge adds no figure.
 const GAUGES: [(&str, &str); 2] = [
@@ -47,7 +48,9 @@ impl Longest {
     async fn read(&self) {
         for &node in &self.nodes {
             // A node that was killed does not respond.
-            let Ok(Ok(page)) = spawn_blocking(move || http::get(node, "/metrics")).await else { continue };
+            let request = Request::new("GET /metrics").send(node, None);
+            let Ok(Ok(response)) = timeout(Duration::from_secs(2), request).await else { continue };
+            let page = response.text();
             for highest in [&self.of_step, &self.of_run] {
                 raise(&mut highest.borrow_mut(), &page);
             }

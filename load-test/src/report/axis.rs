@@ -1,6 +1,6 @@
 //! Axes with ticks at round numbers.
 
-use super::number::{duration, short};
+use bench_report::number::{duration, short};
 
 /// Digits that ticks begin with: each is about twice the one before.
 const ROUND: [f64; 3] = [1.0, 2.0, 5.0];

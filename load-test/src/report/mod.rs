@@ -6,7 +6,6 @@
 mod axis;
 mod chart;
 mod compare;
-mod number;
 mod page;
 mod plots;
 mod spread;
@@ -21,10 +20,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-pub(crate) use self::{
-    number::{measured, ratio, rounded, rounded_ratio},
-    spread::Spread,
-};
+pub(crate) use self::spread::Spread;
 use crate::outcome::Outcome;
 
 /// The arguments of `carillon-load report`.
@@ -46,7 +42,7 @@ pub(crate) fn run(args: ReportArgs) -> Result<()> {
     Ok(())
 }
 
-/// A result that was kept.
+/// Reads a saved result.
 pub(crate) fn read(path: &Path) -> Result<Outcome> {
     let text = carillon_text::read(path).with_context(|| format!("read the result {}", path.display()))?;
     serde_json::from_str(&text).with_context(|| {

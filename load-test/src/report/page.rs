@@ -3,9 +3,10 @@
 
 use std::{collections::BTreeSet, fmt::Write as _};
 
+use bench_report::number::date;
+
 use super::{
     compare::{Comparison, comparisons},
-    number::date,
     plots::plots,
     table::{overview, table},
     text::escape,

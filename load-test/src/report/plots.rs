@@ -1,10 +1,11 @@
 //! The plots of a comparison: latency distributions, and the course of each run over time.
 
+use bench_report::number::duration;
+
 use super::{
     axis::{Axis, nines, rarest},
     chart::{Chart, Line},
     compare::{Broker, Comparison},
-    number::duration,
 };
 use crate::{latency::Latencies, outcome::Second};
 

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
+use bench_report::number::{measured, ratio};
+
 use super::{
     Spread,
     chart::colour,
     compare::{Broker, Comparison},
-    number::{measured, ratio},
     text::escape,
 };
 use crate::outcome::Figure;

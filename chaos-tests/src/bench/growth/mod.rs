@@ -8,6 +8,7 @@ mod site;
 use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
+use bench_report::{Report, Target::AtMost, Value};
 use clap::ValueEnum;
 use harness::{cluster::find_binary, released};
 use jiff::Timestamp;
@@ -85,7 +86,7 @@ pub enum Case {
 }
 
 impl Case {
-    /// How many times the CPU the larger size may take.
+    /// Returns the highest allowed ratio of the CPU time at the larger size to that at the smaller.
     fn ratio_max(self) -> f64 {
         match self {
             Self::Idle | Self::QuietApp | Self::Erase => 2.0,
@@ -175,16 +176,15 @@ async fn due_together(site: &mut Site, count: u32) -> Result<Cost> {
     site.measure(site.wait_purged(&last)).await
 }
 
-/// Runs these cases, or all.
-pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Result<()> {
-    let mut failed = Vec::new();
+/// Runs the cases in `only`, or all if it is empty.
+pub(super) async fn run(dir: &Path, only: &[Case], report: &mut Report) -> Result<()> {
     for case in if only.is_empty() { Case::value_variants() } else { only } {
         let binary = if *case == Case::Raise { released::all()?.pop() } else { Some(find_binary()?) };
         let Some(binary) = binary else {
-            tell(format!("{case:?} is left out: CARILLON_RELEASED names no released program"));
+            report.note(&format!("{case:?} is left out: CARILLON_RELEASED names no released program"));
             continue;
         };
-        let mut costs = Vec::new();
+        let mut cpu = Vec::new();
         for times in [1, 10] {
             let edges = u64::from(*case == Case::LostEdge);
             let mut site =
@@ -192,26 +192,21 @@ pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Res
                     .await?;
             let cost = Box::pin(case.cost(&mut site, times)).await?;
             site.stop().await?;
-            tell(format!(
-                "{case:?}, {times} N: {:.2?} of CPU in {:.1?}, the longest entry {:.0?}; others waited at most {:.0?}",
-                cost.cpu, cost.took, cost.longest_entry, cost.waited
-            ));
-            if let Some(mib) = cost.command_mib {
-                tell(format!("{case:?}, {times} N: the command used {mib} MiB"));
+            let row = |what| format!("{case:?}, {times} N: {what}");
+            report.add(&row("CPU; elapsed"), [cost.cpu, cost.took]);
+            report.check(&row("the longest entry"), [cost.longest_entry], AtMost(ENTRY_MAX));
+            report.check(&row("the other app's longest wait"), [cost.waited], AtMost(WAIT_MAX));
+            if let Some(memory) = cost.command_memory {
+                report.add(&row("the command's memory"), [Value::bytes(memory)]);
             }
-            costs.push(cost);
+            cpu.push(cost.cpu);
         }
-        let ratio = costs[1].cpu.div_duration_f64(costs[0].cpu);
-        tell(format!("{case:?}: {ratio:.1} times the CPU; the limit is {}", case.ratio_max()));
-        if ratio > case.ratio_max()
-            || costs.iter().any(|cost| cost.waited > WAIT_MAX || cost.longest_entry > ENTRY_MAX)
-        {
-            failed.push(case);
-        }
+        let ratio = Value(cpu[1].div_duration_f64(cpu[0]), "×");
+        report.check(
+            &format!("{case:?}: CPU at 10 N against N"),
+            [ratio],
+            AtMost(Value(case.ratio_max(), "×")),
+        );
     }
-    ensure!(
-        failed.is_empty(),
-        "{failed:?}: CPU cost grows too fast, an entry took over {ENTRY_MAX:?}, or another app waited longer than {WAIT_MAX:?}"
-    );
     Ok(())
 }

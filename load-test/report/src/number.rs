@@ -4,12 +4,12 @@
 type Digits = fn(f64) -> String;
 
 /// Formats a value with its unit, to three significant digits.
-pub(crate) fn measured(value: f64, unit: &str) -> String {
+pub fn measured(value: f64, unit: &str) -> String {
     with_unit(value, unit, significant)
 }
 
 /// Formats a value with its unit, to the two significant digits that the documentation shows.
-pub(crate) fn rounded(value: f64, unit: &str) -> String {
+pub fn rounded(value: f64, unit: &str) -> String {
     with_unit(value, unit, two_digits)
 }
 
@@ -19,13 +19,13 @@ fn with_unit(value: f64, unit: &str, digits: Digits) -> String {
         "KiB" if value >= 1024.0 * 1024.0 => format!("{} GiB", digits(value / 1024.0 / 1024.0)),
         "KiB" if value >= 1024.0 => format!("{} MiB", digits(value / 1024.0)),
         "" => with_prefix(value, digits),
-        rate if rate.starts_with('/') => format!("{}{rate}", with_prefix(value, digits)),
+        suffix if suffix.starts_with(['/', '×']) => format!("{}{suffix}", with_prefix(value, digits)),
         other => format!("{} {other}", with_prefix(value, digits)),
     }
 }
 
 /// Formats nanoseconds in the unit that suits their size.
-pub(super) fn duration(ns: f64) -> String {
+pub fn duration(ns: f64) -> String {
     with_time_unit(ns, significant)
 }
 
@@ -40,17 +40,17 @@ fn with_time_unit(ns: f64, digits: Digits) -> String {
 }
 
 /// Formats a factor to two significant digits.
-pub(crate) fn rounded_ratio(ratio: f64) -> String {
+pub fn rounded_ratio(ratio: f64) -> String {
     format!("{}×", two_digits(ratio))
 }
 
 /// Formats a factor: `2.5×`.
-pub(crate) fn ratio(ratio: f64) -> String {
+pub fn ratio(ratio: f64) -> String {
     format!("{}×", significant(ratio))
 }
 
 /// Formats a value above 9,999 with an SI prefix: `1.29 M`.
-pub(super) fn short(value: f64) -> String {
+pub fn short(value: f64) -> String {
     with_prefix(value, significant)
 }
 
@@ -77,8 +77,8 @@ fn significant(value: f64) -> String {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
 
-/// Day and minute in UTC, of seconds since the epoch.
-pub(super) fn date(seconds: u64) -> String {
+/// Formats seconds since the epoch as a day and minute in UTC.
+pub fn date(seconds: u64) -> String {
     // Days are counted from 1 March of the year 0, so that a leap day is the last of its year.
     let days = seconds / 86_400 + 719_468;
     let era = days / 146_097;

@@ -1,63 +1,53 @@
 //! Registers the terminals of the benchmark, with four tags each, and measures the cost.
 
-use cluster_proto::{Audience, TerminalId, command::NewTerminal};
-use raft_store::{Command, CommandBody};
+use anyhow::Result;
+use bench_report::{Report, Value};
+use cluster_proto::{
+    Audience, TerminalId,
+    command::{Command, CommandBody, NewTerminal},
+};
 
-use crate::{
-    Result,
+use super::{
     clock::Cost,
     log::{APP, Log},
-    report::{Report, mebi},
 };
 
 const PER_ENTRY: u32 = 20_000;
 
 /// The id of terminal number `no`.
-pub(crate) fn id(no: u32) -> String {
+pub(super) fn id(no: u32) -> String {
     format!("terminal-{no:08}")
 }
 
-/// Whether a terminal has the tag `plan=free`: one of ten has not.
-pub(crate) fn is_free(no: u32) -> bool {
-    !no.is_multiple_of(10)
-}
-
-/// Everyone whose number has these upper 16 bits.
-pub(crate) fn cell(block: u32) -> Audience {
+/// Returns the audience of the terminals whose numbers have these upper 16 bits.
+pub(super) fn cell(block: u32) -> Audience {
     tag("cell", &block.to_string())
 }
 
-pub(crate) fn tag(key: &str, value: &str) -> Audience {
+pub(super) fn tag(key: &str, value: &str) -> Audience {
     Audience::Tag { key: key.to_owned(), value: value.to_owned() }
 }
 
-pub(crate) fn register(log: &mut Log, terminals: u32, report: &mut Report) -> Result<()> {
+pub(super) fn register(log: &mut Log, terminals: u32, report: &mut Report) -> Result<()> {
     let mut cost = Cost::default();
-    let mut first = 1;
-    while first <= terminals {
+    for first in (1..=terminals).step_by(PER_ENTRY as usize) {
         let last = terminals.min(first + PER_ENTRY - 1);
         let new = (first..=last).map(terminal).collect::<Result<_>>()?;
         let body = CommandBody::RegisterTerminals { app: APP, terminals: new };
         cost.add(log.apply(vec![Command::own(body)])?.cost);
-        first = last + 1;
     }
     log.flush()?;
-    report.line(
-        "registering a terminal with 4 tags, CPU",
-        format!("{:.1} µs", 1e6 / cost.per_second(terminals.into())),
-        "",
-    );
-    let disk = log.on_disk(&["terminals"])?;
-    report.line("the registry on disk", mebi(disk), "");
+    report.add("registering a terminal with 4 tags, CPU", [cost.cpu / terminals]);
+    report.add("the registry on disk", [Value::bytes(log.on_disk(&["terminals"])?)]);
     Ok(())
 }
 
-/// Number and id agree, because numbers are given in order.
+/// The tables assign numbers in the order of registration, so this terminal gets the number `no`.
 fn terminal(no: u32) -> Result<NewTerminal> {
     let os = ["tv", "phone", "watch", "car"][no as usize % 4];
-    // Spread, so that no region is a range of numbers.
+    // Hashed, so that no region is a range of numbers.
     let region = ((u64::from(no) * 2_654_435_761) >> 7) % 16;
-    let plan = if is_free(no) { "free" } else { "paid" };
+    let plan = if no.is_multiple_of(10) { "paid" } else { "free" };
     let tags = [
         ("cell", (no >> 16).to_string()),
         ("os", os.into()),

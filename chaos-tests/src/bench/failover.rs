@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use bench_report::Report;
 use cluster_grpc::admin::{Audience, PushRequest, TerminalList, audience::Of};
 use harness::cluster::Cluster;
 use tokio::{
@@ -16,15 +17,14 @@ use tokio::{
 
 use crate::{api::Api, evidence::Terminal};
 
-/// Per attempt: a call that was on its way through the dead leader is not waited for longer.
+/// Limits the wait for a call that a survivor has forwarded to the dead leader.
 const ATTEMPT_LIMIT: Duration = Duration::from_millis(500);
 const GIVE_UP: Duration = Duration::from_secs(30);
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(2);
-/// Pushes before each trial, so that the cluster is at work and not just elected.
+/// The number of pushes before each trial, so that the leader is not a newly elected one.
 const WARM_UP: u64 = 50;
 
-/// Runs the trials; returns how long each took, in order.
-pub async fn run(dir: &Path, trials: u32, mut tell: impl FnMut(String)) -> Result<Vec<Duration>> {
+pub(super) async fn run(dir: &Path, trials: u32, report: &mut Report) -> Result<()> {
     let mut cluster = Cluster::start(dir, 3, 0).await?;
     let api = Arc::new(Api::new(&cluster)?);
     api.credentials(&[Terminal(0)]).await?;
@@ -38,27 +38,25 @@ pub async fn run(dir: &Path, trials: u32, mut tell: impl FnMut(String)) -> Resul
         cluster.node(leader).kill().await?;
         until_accepted(&api, leader, trial).await?;
         let took = started.elapsed();
-        tell(format!(
-            "trial {}: node {leader} killed, next push accepted after {} ms",
-            trial + 1,
-            took.as_millis()
-        ));
+        report.add(&format!("trial {}: node {leader} killed, next push accepted after", trial + 1), [took]);
         all.push(took);
         cluster.heal()?;
         cluster.wait_ready().await?;
     }
-    cluster.stop().await?;
-    Ok(all)
+    if let Some((median, longest)) = summary(&all) {
+        report.add(&format!("{trials} trials: median; longest"), [median, longest]);
+    }
+    cluster.stop().await
 }
 
-/// Median and longest.
-pub fn summary(all: &[Duration]) -> Option<(Duration, Duration)> {
+/// Returns the median and the longest time.
+pub(super) fn summary(all: &[Duration]) -> Option<(Duration, Duration)> {
     let mut sorted = all.to_vec();
     sorted.sort_unstable();
     Some((*sorted.get(sorted.len() / 2)?, *sorted.last()?))
 }
 
-/// A back-end at each survivor, both trying: the first acceptance counts.
+/// Retries a push at both surviving nodes, until one of them accepts it.
 async fn until_accepted(api: &Arc<Api>, dead: u64, trial: u32) -> Result<()> {
     let mut back_ends = JoinSet::new();
     for place in (0..3_usize).filter(|place| *place as u64 + 1 != dead) {

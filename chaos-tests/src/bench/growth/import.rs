@@ -1,7 +1,7 @@
 //! The growth case that imports the devices of another push service.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{BufWriter, Write as _},
     process::Stdio,
     time::Duration,
@@ -17,18 +17,19 @@ use tokio::time::timeout;
 use wake_mocks::{Kind, Mock};
 
 use super::site::{Cost, Site};
+use crate::bench::process::resident;
 
 const TIME_MAX: Duration = Duration::from_secs(120);
-const MIB_MAX: u64 = 200;
+const MEMORY_MAX: u64 = 200 << 20;
 
 pub(super) async fn one_signal(site: &Site, rows: u32) -> Result<Cost> {
     write_export(File::create(site.dir.join("export.csv"))?, rows)?;
-    let mut mib = 0;
+    let mut memory = 0;
     let cost = site.measure(async {
         let mut command = site.prepare("import export.csv")?.stdout(Stdio::null()).spawn()?;
         let pid = command.id().context("the command has ended")?;
         loop {
-            mib = peak_mib(pid).unwrap_or(mib);
+            memory = resident(pid).map_or(memory, |[_, peak]| peak);
             if let Ok(status) = timeout(Duration::from_millis(50), command.wait()).await {
                 ensure!(status?.success(), "the import failed");
                 return Ok(());
@@ -38,8 +39,13 @@ pub(super) async fn one_signal(site: &Site, rows: u32) -> Result<Cost> {
     let cost = cost.await?;
     let counted = site.json("push --to address:native --ignore-opt-out --topic a --dry-run").await?;
     ensure!(counted["audience"] == rows, "not all addresses were imported: {counted}");
-    ensure!(cost.took <= TIME_MAX && mib < MIB_MAX, "{rows} rows took {:.1?} and {mib} MiB", cost.took);
-    Ok(Cost { command_mib: Some(mib), ..cost })
+    ensure!(
+        cost.took <= TIME_MAX && memory < MEMORY_MAX,
+        "{rows} rows took {:.1?} and {} MiB",
+        cost.took,
+        memory >> 20
+    );
+    Ok(Cost { command_memory: Some(memory), ..cost })
 }
 
 /// Half of the devices are Android phones, 30 % iPhones and 20 % browsers. A user has two, and every tenth has opted out.
@@ -65,10 +71,4 @@ fn write_export(file: File, rows: u32) -> Result<()> {
     }
     // Otherwise the node's commits would wait while this file is written to their disk.
     Ok(file.into_inner()?.sync_all()?)
-}
-
-fn peak_mib(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next())?;
-    Some(kib.parse::<u64>().ok()? / 1_024)
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use bench_report::{Report, Target::AtMost};
 use cluster_grpc::admin::{
     FunnelRequest, FunnelRow, IfPast, NewTerminal, PushRequest, Release, ReleasePhase, SendingRules,
     StatusResponse, Text, UpdateAppRequest, Variant, apps_client::AppsClient, archive_client::ArchiveClient,
@@ -57,17 +58,17 @@ const ROUNDS: usize = 5;
 const ACCEPT_TARGET: Duration = Duration::from_millis(200);
 const PERSONAL_TARGET: Duration = Duration::from_millis(500);
 const ENTRY_TARGET: Duration = Duration::from_millis(50);
-/// The last rounds of the capped push are beyond it.
+/// The pushes per day that the cap allows. The last rounds exceed it.
 const CAP: usize = 3;
 const STATUS_TARGET: Duration = Duration::from_secs(1);
 
-/// Fails if a count is wrong, or if a median misses its target.
-pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()> {
+/// Fails if a count is wrong.
+pub(super) async fn run(dir: &Path, terminals: u64, report: &mut Report) -> Result<()> {
     let mut cluster = Cluster::start(dir, 1, 0).await?;
     let back_end = BackEnd::new(&cluster)?;
     let (users, began) = (terminals.div_ceil(2), Instant::now());
     let east_of_utc = register(&back_end, terminals, users).await?;
-    tell(format!("registered {terminals} terminals of {users} users in {:.0?}", began.elapsed()));
+    report.add(&format!("registering {terminals} terminals of {users} users"), [began.elapsed()]);
 
     let cases = [
         ("at a local time to come", Some(local_time_in(SignedDuration::from_hours(24))), 0),
@@ -78,7 +79,6 @@ pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()
             east_of_utc,
         ),
     ];
-    let mut is_met = true;
     for (case, release, expired) in cases {
         let (mut accepting, mut counting) = (Vec::new(), Vec::new());
         for round in 0..ROUNDS {
@@ -94,25 +94,21 @@ pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()
             counting.push(began.elapsed());
             ensure!(counts.pending + counts.expired == users, "the states do not add up: {counts:?}");
         }
-        is_met &= report(&format!("{case}: accepted"), accepting, Some(ACCEPT_TARGET), &tell);
-        is_met &= report(&format!("{case}: status by user"), counting, Some(STATUS_TARGET), &tell);
+        add_times(&format!("{case}: accepted"), accepting, Some(ACCEPT_TARGET), report);
+        add_times(&format!("{case}: status by user"), counting, Some(STATUS_TARGET), report);
     }
-    report("a reminder to users: accepted", remind(&back_end).await?, None, &tell);
+    add_times("a reminder to users: accepted", remind(&back_end).await?, None, report);
 
-    // The metric of the longest entry begins again.
+    // A restart resets the metric of the longest entry.
     cluster.node(1).stop().await?;
     cluster.heal()?;
     cluster.wait_ready().await?;
     let [accepting, releasing] = personalize(&back_end, terminals).await?;
-    is_met &=
-        report("a capped template with two variants: accepted", accepting, Some(PERSONAL_TARGET), &tell);
-    report("a capped template with two variants: released", releasing, None, &tell);
+    add_times("a capped template with two variants: accepted", accepting, Some(PERSONAL_TARGET), report);
+    add_times("a capped template with two variants: released", releasing, None, report);
     let longest = Duration::from_secs_f64(cluster.node(1).metric("carillon_apply_longest_seconds").await?);
-    tell(format!("its longest log entry took {longest:.1?} (target {ENTRY_TARGET:?})"));
-    is_met &= longest < ENTRY_TARGET;
-    cluster.stop().await?;
-    ensure!(is_met, "a median misses its target");
-    Ok(())
+    report.check("its longest log entry", [longest], AtMost(ENTRY_TARGET));
+    cluster.stop().await
 }
 
 /// Draws languages and zones at random, so that their sets do not compress. Returns how many are east of UTC.
@@ -186,7 +182,7 @@ async fn personalize(back_end: &BackEnd, terminals: u64) -> Result<[Vec<Duration
     Ok([accepting, releasing])
 }
 
-/// The local time that comes in UTC after `delay`. Zones where it has passed are skipped.
+/// Returns a release at the local time that UTC reaches after `delay`. Zones where that time has passed are skipped.
 fn local_time_in(delay: SignedDuration) -> Release {
     let at_local = (Timestamp::now() + delay).strftime("%Y-%m-%dT%H:%M").to_string();
     Release { at_local, if_past: IfPast::Skip.into(), ..Default::default() }
@@ -206,12 +202,13 @@ async fn count_by_user(back_end: &BackEnd, push: u64) -> Result<FunnelRow> {
     funnel.await?.total.context("the funnel has no total")
 }
 
-/// Returns whether the median meets the target, if there is one.
-fn report(what: &str, mut times: Vec<Duration>, target: Option<Duration>, tell: impl Fn(String)) -> bool {
+/// The target applies to the median.
+fn add_times(what: &str, mut times: Vec<Duration>, target: Option<Duration>, report: &mut Report) {
     let first = times[0];
     times.sort_unstable();
-    let (median, longest) = (times[ROUNDS / 2], times[ROUNDS - 1]);
-    let goal = target.map(|target| format!("; target {target:?}")).unwrap_or_default();
-    tell(format!("{what} in {median:.1?} (first {first:.1?}, longest {longest:.1?}{goal})"));
-    target.is_none_or(|target| median < target)
+    match target {
+        Some(target) => report.check(what, [times[ROUNDS / 2]], AtMost(target)),
+        None => report.add(what, [times[ROUNDS / 2]]),
+    }
+    report.add(&format!("  the first of these {ROUNDS}; the longest"), [first, times[ROUNDS - 1]]);
 }

@@ -1,8 +1,9 @@
 //! Measures how fast control nodes send wakes to mock services in this process, and their CPU time.
 
-use std::{fs, num::NonZero, path::Path, thread, time::Duration};
+use std::{num::NonZero, path::Path, thread, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
+use bench_report::{Report, Value};
 use cluster_grpc::admin::{
     self, DeviceAddress, ImportDevicesRequest, NativeApp, Notification, PushRequest, TagValues,
     wakes_client::WakesClient,
@@ -19,6 +20,7 @@ use ring::{
 use tokio::time::{Instant, sleep};
 use wake_mocks::{Device, Kind, Mock, Settings};
 
+use super::process::resident;
 use crate::phones;
 
 const ROUNDS: u64 = 2;
@@ -27,18 +29,21 @@ const AGREEMENTS_PER_CORE: usize = 20_000;
 const LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Measures one node and then a group of `nodes`, and compares the CPU time of their busiest nodes.
-pub async fn run(dir: &Path, addresses: u64, nodes: u64, tell: impl Fn(String)) -> Result<()> {
-    let alone = measure(&dir.join("alone"), addresses, 1, &tell).await?;
+pub(super) async fn run(dir: &Path, addresses: u64, nodes: u64, report: &mut Report) -> Result<()> {
+    let alone = measure(&dir.join("alone"), addresses, 1, report).await?;
     if nodes > 1 {
-        let ratio = measure(&dir.join("group"), addresses, nodes, &tell).await?.div_duration_f64(alone);
-        tell(format!("the busiest of {nodes} nodes needs {ratio:.2} times the CPU time of a single node"));
+        let ratio = measure(&dir.join("group"), addresses, nodes, report).await?.div_duration_f64(alone);
+        report.add(
+            &format!("CPU time of the busiest of {nodes} nodes, against a single node"),
+            [Value(ratio, "×")],
+        );
     }
     Ok(())
 }
 
 /// Pushes in turn to sealed and to native addresses of one node, and compares the best rates. FCM is left out, because its
 /// quota limits both.
-pub async fn compare_native(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()> {
+pub(super) async fn compare_native(dir: &Path, addresses: u64, report: &mut Report) -> Result<()> {
     let mock = Mock::with(Settings { only_counts: true, ..Settings::default() });
     let cluster = Cluster::start_tuned(dir, 1, 0, Listeners::default(), &mock.node_config()).await?;
     let back_end = BackEnd::new(&cluster)?;
@@ -58,10 +63,8 @@ pub async fn compare_native(dir: &Path, addresses: u64, tell: impl Fn(String)) -
             }
         }
         let [sealed, native] = [0, 1].map(|at| addresses as f64 / groups[at].1.as_secs_f64());
-        tell(format!(
-            "{kind:?}: {native:.0} native and {sealed:.0} sealed wakes per second, a ratio of {:.2}",
-            native / sealed
-        ));
+        let values = [Value(native, "/s"), Value(sealed, "/s"), Value(native / sealed, "×")];
+        report.add(&format!("{kind:?}: native wakes; sealed wakes; ratio"), values);
     }
     cluster.stop().await
 }
@@ -75,46 +78,46 @@ async fn woken(back_end: &BackEnd, push: u64, accepted: Instant) -> Result<u64> 
 
 /// Pushes twice to all addresses: first without connections to the service, and then with them. Returns the CPU time of
 /// the busiest node for both.
-async fn measure(dir: &Path, addresses: u64, nodes: u64, tell: &impl Fn(String)) -> Result<Duration> {
+async fn measure(dir: &Path, addresses: u64, nodes: u64, report: &mut Report) -> Result<Duration> {
     let mock = Mock::with(Settings { only_counts: true, ..Settings::default() });
     let mut cluster = Cluster::start_tuned(dir, nodes, 0, Listeners::default(), &mock.node_config()).await?;
     let back_end = BackEnd::new(&cluster)?;
     phones::set_services(&cluster, &mock, "default").await?;
     let audience = import(&back_end, &mock.device(Kind::WebPush), NativeApp::Unspecified, addresses).await?;
     let leader = back_end.leader().await?;
-    let leader = cluster.node(leader).data_dir();
+    let leader_pid = cluster.node(leader).pid()?;
+    let memory = || resident(leader_pid).map(|[now, _]| now);
     let cpu = || cluster.nodes.iter().map(Node::cpu).collect::<Result<Vec<_>>>();
     let cpu_since = |before: &[Duration]| -> Result<Vec<_>> {
         Ok(cpu()?.into_iter().zip(before).map(|(now, before)| now - *before).collect())
     };
     let mut total = vec![Duration::ZERO; cluster.nodes.len()];
     for round in 0..ROUNDS {
-        let (cpu_before, resident_before) = (cpu()?, resident_mib(&leader)?);
+        let (cpu_before, resident_before) = (cpu()?, memory()?);
         let push = back_end.push(request(&audience, round)).await?.push;
         let accepted = Instant::now();
         while mock.counts().accepted == round * addresses && accepted.elapsed() < LIMIT {
             sleep(Duration::from_millis(1)).await;
         }
-        let (first, mut resident) = (accepted.elapsed(), resident_before);
+        let (first, mut resident_max) = (accepted.elapsed(), resident_before);
         while woken(&back_end, push, accepted).await? < addresses {
-            resident = resident.max(resident_mib(&leader)?);
+            resident_max = resident_max.max(memory()?);
             sleep(Duration::from_millis(100)).await;
         }
         ensure!(mock.counts().accepted == (round + 1) * addresses, "some wakes were repeated");
         let used = cpu_since(&cpu_before)?;
         total.iter_mut().zip(&used).for_each(|(total, used)| *total += *used);
-        let describe = |(node, used): (&Node, &Duration)| {
-            format!("{:.1}{}", used.as_secs_f64(), if node.data_dir() == leader { " (leader)" } else { "" })
-        };
-        tell(format!(
-            "{addresses} wakes: {:.0} per second; CPU-seconds by node: {}; the first after {} ms; \
-             the leader's resident memory {resident_before} MiB before, at most {resident} MiB",
-            addresses as f64 / accepted.elapsed().as_secs_f64(),
-            cluster.nodes.iter().zip(&used).map(describe).collect::<Vec<_>>().join(", "),
-            first.as_millis(),
-        ));
+        let rate = addresses as f64 / accepted.elapsed().as_secs_f64();
+        report.note(&format!("Push {} to {addresses} addresses; node {leader} of {nodes} leads.", round + 1));
+        report.add("wakes", [Value(rate, "/s")]);
+        report.add("until the first wake", [first]);
+        report.add("CPU time of each node", used);
+        report.add(
+            "the leader's resident memory before; at most",
+            [resident_before, resident_max].map(Value::bytes),
+        );
         let ceiling = tokio::task::spawn_blocking(key_agreement_rate).await?;
-        tell(format!("key agreement alone, on all cores: {ceiling:.0} per second"));
+        report.add("key agreements alone, on all cores", [Value(ceiling, "/s")]);
     }
     cluster.stop().await?;
     total.into_iter().max().context("the cluster has no nodes")
@@ -176,11 +179,4 @@ fn request(audience: &str, round: u64) -> PushRequest {
         wake: Some(Box::default()),
         ..Default::default()
     }
-}
-
-fn resident_mib(data_dir: &Path) -> Result<u64> {
-    let pid = fs::read_to_string(data_dir.with_file_name("pid"))?;
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
-    Ok(kib.context("the process has no VmRSS")?.parse::<u64>()? / 1_024)
 }

@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use bench_report::Report;
 use cluster_grpc::admin::{Audience, PushRequest, TerminalList, audience::Of};
 use harness::{
     cluster::{Cluster, Listeners, READY_LIMIT, Setup, find_binary},
@@ -20,10 +21,10 @@ use harness::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
+use super::failover::summary;
 use crate::{
     api::Api,
     evidence::{Key, Origin, Push, Terminal},
-    failover::summary,
     terminal::{Handle, Profile},
     world::World,
 };
@@ -34,32 +35,32 @@ const TERMINAL: Terminal = Terminal(0);
 const SETTINGS: [&str; 3] = ["heartbeat", "election_timeout_min", "election_timeout_max"];
 
 const PUSHES: usize = 10;
-/// Longer than a lease of the default settings, so that no push lives on that of the one before.
+/// Longer than a lease with the default settings, so that no push uses the lease that the previous one renewed.
 const BETWEEN_PUSHES: Duration = Duration::from_millis(700);
 /// Each push has one attempt.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
-/// Whatever is waited for may take this, and so many round trips.
+/// Every wait may take this time, plus this many round trips.
 const PATIENCE: (Duration, u32) = (Duration::from_secs(5), 60);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Tells a line for each round trip, settings and state. Needs [`harness::network::enter`].
-pub async fn run(
+/// Needs [`harness::network::enter`].
+pub(super) async fn run(
     dir: &Path,
     round_trips_ms: &[u64],
     idle_only: bool,
-    mut tell: impl FnMut(String),
+    report: &mut Report,
 ) -> Result<()> {
     let mut scene = Scene::start(dir).await?;
     for ms in round_trips_ms {
         let line = Line { delay_ms: Some(ms / 2..ms / 2 + 1), ..Line::default() };
         scene.cluster.switch()?.set_between(&NODES, &line);
         scene.patience = PATIENCE.0 + PATIENCE.1 * Duration::from_millis(*ms);
-        scene.measure(idle_only, |line| tell(format!("{ms} ms, default settings, {line}"))).await?;
+        scene.measure(idle_only, &format!("{ms} ms, default settings"), report).await?;
         let Some(named) = scene.named()? else {
-            tell(format!("{ms} ms: the logs name no settings"));
+            report.note(&format!("{ms} ms: the logs name no settings"));
             continue;
         };
-        tell(format!("{ms} ms: the logs name {}", named.join(", ")));
+        report.note(&format!("{ms} ms: the logs name {}", named.join(", ")));
         let settings = format!("[raft]\n{}", named.join("\n"));
         scene
             .cluster
@@ -67,7 +68,7 @@ pub async fn run(
             .iter()
             .filter(|node| node.control)
             .try_for_each(|node| node.add_config(&settings))?;
-        scene.measure(idle_only, |line| tell(format!("{ms} ms, named settings, {line}"))).await?;
+        scene.measure(idle_only, &format!("{ms} ms, named settings"), report).await?;
         scene.cluster.nodes.iter().try_for_each(|node| node.remove_config(&settings))?;
     }
     Ok(())
@@ -102,12 +103,12 @@ impl Scene {
         Ok(Self { cluster, world, patience: PATIENCE.0, logged: Vec::new(), _terminal: terminal })
     }
 
-    async fn measure(&mut self, idle_only: bool, mut tell: impl FnMut(String)) -> Result<()> {
+    async fn measure(&mut self, idle_only: bool, case: &str, report: &mut Report) -> Result<()> {
         self.restart().await?;
-        tell(format!("idle: {}", self.sample().await?));
+        self.sample(&format!("{case}, idle"), report).await?;
         if !idle_only && let Some(leader) = self.wait(async || self.leader().await).await {
             self.cluster.node(leader).kill().await?;
-            tell(format!("leader killed: {}", self.sample().await?));
+            self.sample(&format!("{case}, leader killed"), report).await?;
         }
         Ok(())
     }
@@ -125,28 +126,23 @@ impl Scene {
         Ok(())
     }
 
-    /// Waits for the cluster to be ready, and pushes whether it is or not. Says how it went.
-    async fn sample(&self) -> Result<String> {
+    /// Waits for the cluster to be ready, and then times pushes even if it is not.
+    async fn sample(&self, case: &str, report: &mut Report) -> Result<()> {
         let started = Instant::now();
         let ready = self.wait(async || self.ready().await).await.map_or("not ready", |()| "ready");
-        let waited = started.elapsed().as_millis();
+        report.add(&format!("{case}: {ready} after"), [started.elapsed()]);
         let (accepted, took): (BTreeSet<_>, Vec<_>) = self.push().await?.into_iter().unzip();
         let delivered = || {
             let received = self.world.evidence().receptions.iter().map(|reception| reception.key).collect();
             accepted.intersection(&received).count()
         };
         self.wait(async || (delivered() == accepted.len()).then_some(())).await;
-        let median =
-            summary(&took).map(|(median, _)| format!(", median {} ms to be accepted", median.as_millis()));
-        let accepted = accepted.len();
-        let delivered = delivered();
-        let median = median.unwrap_or_default();
-        Ok(format!(
-            "{accepted} of {PUSHES} accepted, {delivered} delivered{median}; {ready} after {waited} ms"
-        ))
+        let counts = format!("{} of {PUSHES} accepted, {} delivered", accepted.len(), delivered());
+        report.add(&format!("{case}: {counts}; median"), summary(&took).map(|(median, _)| median));
+        Ok(())
     }
 
-    /// At one node after the other. Which were accepted, and after how long.
+    /// Pushes at each running node in turn. Returns the accepted pushes, and how long each call took.
     async fn push(&self) -> Result<Vec<(Key, Duration)>> {
         let api = Arc::new(Api::patient(&self.cluster, ATTEMPT_LIMIT)?);
         let mut calls = JoinSet::new();
@@ -183,7 +179,7 @@ impl Scene {
         None
     }
 
-    /// If one node leads, and all that run say that they are ready.
+    /// Returns `Some` if there is a leader and all running nodes are ready.
     async fn ready(&self) -> Option<()> {
         self.leader().await?;
         for node in self.cluster.nodes.iter().filter(|node| node.is_running()) {
@@ -192,7 +188,7 @@ impl Scene {
         Some(())
     }
 
-    /// The first settings that a log named since the nodes were started.
+    /// Returns the first settings that a log has recommended since the nodes were started.
     fn named(&self) -> Result<Option<Vec<String>>> {
         for (node, from) in self.cluster.nodes.iter().zip(&self.logged) {
             let log = fs::read(node.log_path())?;
@@ -204,7 +200,7 @@ impl Scene {
     }
 }
 
-/// What a line of a log says to set, copied letter by letter as an operator would, as lines of a config.
+/// Returns the settings that a log line recommends, as config lines. Values are copied unchanged, as an operator would.
 fn settings(line: &str) -> Option<Vec<String>> {
     let setting = |name| {
         let value = line.split_once(&format!("`raft.{name}` to "))?.1.split([' ', ',']).next()?;

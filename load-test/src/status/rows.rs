@@ -3,31 +3,28 @@
 
 use std::path::Path;
 
+use anyhow::{Context as _, Result};
+use bench_report::{Report, Value};
 use rand::{SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use rocksdb::{Cache, DB, Env, Options, WriteBatch, WriteOptions};
 
-use crate::{
-    Result,
-    clock::Cost,
-    log::Log,
-    report::{Report, mebi, millis},
-};
+use super::clock::Cost;
 
-/// One without a merge operator.
+/// A column family of the tables that has no merge operator.
 const FAMILY: &str = "owed";
 const BATCH: usize = 10_000;
 const CACHE_LEN: usize = 128 << 20;
 
-pub(crate) fn measure(log: &Log, directory: &Path, terminals: u32, report: &mut Report) -> Result<()> {
+pub(super) fn measure(tables: &Path, directory: &Path, terminals: u32, report: &mut Report) -> Result<()> {
     report.section(
         "For comparison: one row per (push, terminal)",
-        "the same database options, no log, no digest",
+        "The same database options, no log, no digest.",
     );
     let path = directory.join("rows");
-    let db = open(log, &path)?;
+    let db = open(tables, &path)?;
     let mut without_log = WriteOptions::default();
     without_log.disable_wal(true);
-    let family = db.cf_handle(FAMILY).ok_or("no such family")?;
+    let family = db.cf_handle(FAMILY).context("no such family")?;
     let put = |nos: &mut dyn Iterator<Item = u32>, state: u8| -> Result<()> {
         let mut batch = WriteBatch::default();
         nos.for_each(|no| batch.put_cf(family, key(no), [1, state]));
@@ -56,27 +53,22 @@ pub(crate) fn measure(log: &Log, directory: &Path, terminals: u32, report: &mut 
     drop(db);
     std::fs::remove_dir_all(&path)?;
 
-    let count = u64::from(terminals);
-    report.line("accept: a pending row for everyone", millis(accept.wall), "");
-    let rate = format!("{:.2} million/s", cost.per_second(count) / 1e6);
-    report.line(&format!("receipts in batches of {BATCH} by one core"), rate, "");
-    let process = cost.process.as_nanos() as f64 / count as f64;
-    report.line("CPU per receipt, compaction included", format!("{process:.0} ns"), "");
-    report.line("status on disk, not compacted", mebi(uncompacted), "");
-    report.line("status on disk, compacted", mebi(compacted), "");
+    report.add("accept: a pending row for everyone", [accept.wall]);
+    report.add(&format!("receipts in batches of {BATCH} by one core"), [cost.rate(terminals)]);
+    report.add("CPU per receipt, compaction included", [cost.process / terminals]);
+    report.add("status on disk, uncompacted; compacted", [uncompacted, compacted].map(Value::bytes));
     Ok(())
 }
 
-/// With the options the tables were opened with, of a family without a merge operator.
-fn open(log: &Log, path: &Path) -> Result<DB> {
-    let tables = std::fs::read_to_string(log.path().join("current"))?;
-    let tables = log.path().join(tables.trim());
+/// Creates a database at `path` with the options that the tables have for [`FAMILY`].
+fn open(tables: &Path, path: &Path) -> Result<DB> {
+    let tables = tables.join(std::fs::read_to_string(tables.join("current"))?.trim());
     let (mut options, families) =
         Options::load_latest(&tables, Env::new()?, true, Cache::new_lru_cache(CACHE_LEN))?;
     let family = families
         .into_iter()
         .find(|family| family.name() == FAMILY)
-        .ok_or("the tables have no such family")?;
+        .context("the tables have no such family")?;
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     Ok(DB::open_cf_descriptors(&options, path, [family])?)

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use cluster_grpc::admin::{Audience, PushRequest, audience::Of};
 use cluster_proto::Level;
 use harness::cluster::{Cluster, Listeners, Node, Setup, find_binary};
@@ -18,15 +18,16 @@ use tokio::{
 
 use crate::{
     api::Api,
+    bench::process::{cli, output},
     terminal::connection::{Connection, Incoming, Login},
 };
 
 pub(super) const APP: &str = "grows";
-/// More often than once a second, so that no wait of a quarter of a second falls between two.
+/// Shorter than the allowed wait, so that no longer stall can fall between two pushes.
 const PUSH_EVERY: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// What some work has cost.
+/// The cost of the measured part of a case.
 #[derive(Debug)]
 pub(super) struct Cost {
     pub(super) cpu: Duration,
@@ -35,8 +36,8 @@ pub(super) struct Cost {
     pub(super) longest_entry: Duration,
     /// The longest time from a push of the other app to its terminal.
     pub(super) waited: Duration,
-    /// The largest resident memory of the command line, if the case measures that.
-    pub(super) command_mib: Option<u64>,
+    /// The largest resident memory of the command line in bytes, if the case measures that.
+    pub(super) command_memory: Option<u64>,
 }
 
 pub(super) struct Site {
@@ -59,7 +60,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Starts this program. What was prepared is on disk then, at either size, and nothing of it in memory.
+    /// Restarts the node with the program under test. At either size, the prepared data is then on disk and not in memory.
     pub(super) async fn restart(&mut self) -> Result<()> {
         self.cluster.node(1).stop().await?;
         self.cluster.set_binary(&find_binary()?);
@@ -73,19 +74,15 @@ impl Site {
         Ok(fs::remove_dir_all(self.dir)?)
     }
 
-    /// What `carillon` prints with these words.
+    /// Runs `carillon` with these words, and returns its output.
     pub(super) async fn command(&self, line: &str) -> Result<String> {
-        let output = self.prepare(line)?.output().await?;
-        ensure!(output.status.success(), "carillon {line}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?)
+        output(&mut self.prepare(line)?).await
     }
 
     /// Returns `carillon` with these words, in [`Self::dir`].
     pub(super) fn prepare(&self, line: &str) -> Result<Command> {
-        let mut command = Command::new(find_binary()?);
-        command.current_dir(&self.dir).kill_on_drop(true).args(line.split(' ')).env("CARILLON_APP", APP);
-        command.args(["--api", &Node::address(self.node().ports.api), "--ca", "certs/ca.pem"]);
-        command.env("CARILLON_TOKEN", &self.cluster.admin_token);
+        let mut command = cli(&self.cluster, line)?;
+        command.env("CARILLON_APP", APP);
         Ok(command)
     }
 
@@ -93,7 +90,7 @@ impl Site {
         Ok(serde_json::from_str(&self.command(&format!("{line} --json")).await?)?)
     }
 
-    /// Until the node has finished the flushes, compactions and scans that the preparation has caused.
+    /// Waits until the node has finished the flushes, compactions and scans that the preparation has caused.
     pub(super) async fn wait_idle(&self) -> Result<()> {
         loop {
             let before = self.cpu().await?;
@@ -104,7 +101,7 @@ impl Site {
         }
     }
 
-    /// Has the node write the rows of recent pushes to so many terminals. It keeps those of the last seconds in memory until
+    /// Makes the node write the rows of recent pushes, which number `targets`. The node keeps recent rows in memory until
     /// later entries file them, which would make only the smaller size cheap.
     pub(super) async fn file_recent_pushes(&self, targets: u32) -> Result<()> {
         sleep(Duration::from_secs(2)).await;
@@ -122,7 +119,7 @@ impl Site {
         Ok(())
     }
 
-    /// `t0` and so on, in so many equal parts.
+    /// Registers `t0` and so on, spread evenly over `parts` values of the tag `part`.
     pub(super) async fn register(&self, count: u32, parts: u32) -> Result<()> {
         fs::write(
             self.dir.join("list"),
@@ -200,7 +197,7 @@ impl Site {
         Ok(())
     }
 
-    /// Until this command prints something that lacks `text`.
+    /// Repeats a command until its output lacks `text`.
     pub(super) async fn wait_without(&self, line: &str, text: &str) -> Result<()> {
         while self.command(line).await?.contains(text) {
             sleep(PUSH_EVERY).await;
@@ -208,7 +205,7 @@ impl Site {
         Ok(())
     }
 
-    /// Until a push has an audience, and the given number of it is pending.
+    /// Waits until a push has an audience, of which `count` terminals are pending.
     pub(super) async fn wait_pending(&self, push: &str, count: u64) -> Result<()> {
         self.wait_status(push, |status| status["audience"] != 0 && status["pending"] == count).await
     }
@@ -224,7 +221,7 @@ impl Site {
         Ok(())
     }
 
-    /// So many with these fields, in which `{i}` counts from 0 and `{n}` goes round from 0 to 999; returns the last.
+    /// Sends `count` pushes, and returns the id of the last. In `fields`, `{i}` is the index and `{n}` the index modulo 1,000.
     pub(super) async fn push(&self, count: u32, fields: &str) -> Result<String> {
         let line = |i: u32| {
             let fields = fields.replace("{n}", &(i % 1_000).to_string()).replace("{i}", &i.to_string());
@@ -240,7 +237,7 @@ impl Site {
             .to_owned())
     }
 
-    /// Connects a terminal that is owed nothing but one new push, until it has that.
+    /// Sends a push to a terminal that is owed no other, and connects the terminal until the push has arrived.
     pub(super) async fn catch_up(&self, terminal: &str) -> Result<()> {
         self.command(&format!("push --to terminal:{terminal} --topic a")).await?;
         let credential = self.command(&format!("terminal credential {terminal}")).await?;
@@ -248,7 +245,7 @@ impl Site {
         receive(&mut self.connection(terminal, Some(token.to_owned()))).await
     }
 
-    /// Until its name is free.
+    /// Deletes an app, and waits until its name is free.
     pub(super) async fn delete_app(&self, app: &str) -> Result<()> {
         self.command(&format!("app delete {app} --confirm {app}")).await?;
         while self.command(&format!("app create {app}")).await.is_err() {
@@ -257,7 +254,7 @@ impl Site {
         Ok(())
     }
 
-    /// Until the status of this push is gone.
+    /// Waits until the status of this push is gone.
     pub(super) async fn wait_purged(&self, push: &str) -> Result<()> {
         loop {
             match self.command(&format!("status {push}")).await {
@@ -299,10 +296,10 @@ impl Site {
         let ((cpu, took), waited) = tokio::try_join!(Box::pin(work), Box::pin(waits))?;
         let longest_entry =
             Duration::from_secs_f64(self.node().metric("carillon_apply_longest_seconds").await?);
-        Ok(Cost { cpu, took, longest_entry, waited, command_mib: None })
+        Ok(Cost { cpu, took, longest_entry, waited, command_memory: None })
     }
 
-    /// The kernel's ticks of 10 ms would be too coarse for the smaller size.
+    /// Returns the node's CPU time from its metric. The kernel's ticks of 10 ms would be too coarse for the smaller size.
     async fn cpu(&self) -> Result<Duration> {
         Ok(Duration::from_secs_f64(self.node().metric("process_cpu_seconds_total").await?))
     }

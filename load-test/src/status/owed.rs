@@ -2,49 +2,41 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
+use bench_report::{Report, Target::AtMost, Value};
 use cluster_proto::{Audience, PushId, TerminalNo, TerminalSet, limits::OWED_PER_PULL_MAX};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use roaring::RoaringBitmap;
 
-use crate::{
-    Arguments, Result,
+use super::{
     clock::Cost,
     log::{Log, now_ms},
     registry::cell,
-    report::{Report, mebi},
 };
 
-/// Blocks of 65,536 terminals that pushes live in.
+/// The pushes are spread over this many blocks of 65,536 terminals.
 const BLOCKS: u32 = 8;
-/// Of them, those that one push is for.
+/// The number of blocks in the audience of one push.
 const BLOCKS_OF_PUSH: u32 = 2;
-/// One of so many is still pending.
+/// One terminal in this many stays pending.
 const PENDING_OF: u32 = 100;
-/// Connects measured, or as many as this time allows.
+/// The number of backlogs to read, unless that takes longer than `PULLS_MAX`.
 const PULLS: usize = 5_000;
 const PULLS_MAX: Duration = Duration::from_secs(20);
 
-/// Where pushes live.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Live {
-    /// The terminals they are for, by number.
-    pub(crate) first: u32,
-    pub(crate) last: u32,
-}
-
-pub(crate) fn prepare(log: &mut Log, arguments: &Arguments, report: &mut Report) -> Result<Live> {
-    let last = arguments.terminals.min(BLOCKS * 65_536 - 1);
+/// Leaves pushes pending for terminals from number 1 up to the returned number.
+pub(super) fn prepare(log: &mut Log, terminals: u32, pushes: u32, report: &mut Report) -> Result<u32> {
+    let last = terminals.min(BLOCKS * 65_536 - 1);
     let blocks = (last >> 16) + 1;
     let span = BLOCKS_OF_PUSH.min(blocks);
     let about = format!(
-        "{} broad pushes, each to {span} neighbouring of {blocks} blocks of 65,536 terminals, 1 of {PENDING_OF} pending",
-        arguments.pushes
+        "{pushes} broad pushes, each to {span} neighbouring of {blocks} blocks of 65,536 terminals, 1 of {PENDING_OF} pending."
     );
     report.section("Owed at CONNECT", &about);
     let before = log.status_on_disk()?;
     let mut rng = StdRng::seed_from_u64(3);
     let mut settle = Cost::default();
-    for n in 0..arguments.pushes {
+    for n in 0..pushes {
         let first = n % (blocks - span + 1);
         let cells = (first..first + span).map(cell).collect::<Vec<_>>();
         let audience = if span == 1 { cell(first) } else { Audience::Or(cells) };
@@ -58,24 +50,18 @@ pub(crate) fn prepare(log: &mut Log, arguments: &Arguments, report: &mut Report)
         settle.add(log.delivered(push, TerminalSet::from(delivered))?.cost);
     }
     log.flush()?;
-    let each = settle.cpu / arguments.pushes;
-    report.line(
-        "settling 99 % of a push in one batch, CPU",
-        format!("{:.2} ms", each.as_secs_f64() * 1e3),
-        "",
-    );
-    let disk = log.status_on_disk()?.saturating_sub(before);
-    report.line("status of all pushes on disk", mebi(disk), "");
-    Ok(Live { first: 1, last })
+    report.add("settling 99 % of a push in one batch, CPU", [settle.cpu / pushes]);
+    report.add("status of all pushes on disk", [Value::bytes(log.status_on_disk()?.saturating_sub(before))]);
+    Ok(last)
 }
 
-pub(crate) fn measure(log: &Log, live: &Live, report: &mut Report) -> Result<()> {
+pub(super) fn measure(log: &Log, last: u32, report: &mut Report) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(4);
     let mut times = Vec::new();
     let mut rows = 0;
     let mut sum = Cost::default();
     while times.len() < PULLS && sum.wall < PULLS_MAX {
-        let no = TerminalNo(rng.random_range(live.first..=live.last));
+        let no = TerminalNo(rng.random_range(1..=last));
         let (found, cost) = Cost::of(|| everything_owed(log, no));
         rows += found;
         times.push(cost.cpu);
@@ -83,16 +69,10 @@ pub(crate) fn measure(log: &Log, live: &Live, report: &mut Report) -> Result<()>
     }
     times.sort_unstable();
     let pulls = times.len();
-    let micros = |time: Duration| format!("{:.0} µs", time.as_secs_f64() * 1e6);
-    report.line("pushes owed to a terminal, mean", format!("{:.1}", rows as f64 / pulls as f64), "");
-    report.line(
-        "CPU to read a terminal's backlog, tables just opened: median",
-        micros(times[pulls / 2]),
-        "below 1 ms",
-    );
-    report.line("the same, 99th percentile", micros(times[pulls * 99 / 100]), "below 1 ms");
-    let storm = sum.cpu.as_secs_f64() / pulls as f64 * 20_000.0;
-    report.line("CPU of the tables for 20,000 terminals", format!("{storm:.2} s"), "");
+    report.add("pushes owed to a terminal, mean", [Value(rows as f64 / pulls as f64, "")]);
+    let what = "CPU to read a backlog, tables just opened: median; 99th percentile";
+    report.check(what, [times[pulls / 2], times[pulls * 99 / 100]], AtMost(Duration::from_millis(1)));
+    report.add("CPU of the tables for 20,000 terminals", [sum.cpu * 20_000 / pulls as u32]);
     Ok(())
 }
 
