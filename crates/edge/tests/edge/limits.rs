@@ -1,29 +1,39 @@
 //! Tests the limits per connection and per app, and terminals that do not read.
 
-use std::time::{Duration, Instant};
+use std::{
+    io::Write as _,
+    net::TcpStream,
+    time::{Duration, Instant},
+};
 
 use cluster_proto::link::{LeaderControl, WillFate};
 use edge::Limits;
+use harness::{
+    V5, V311,
+    build::{DISCONNECT, PINGREQ, Will},
+    client::Client,
+    packet::{End, Packet},
+    property::{Properties as _, id::SERVER_REFERENCE},
+};
 
-use super::{Fixture, Setting};
-use crate::support::mqtt::{Client, Connect};
+use super::{Fixture, Setting, connect};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_terminal_that_publishes_too_fast_is_read_slowly_and_loses_nothing() {
     let limits = Limits { publish_rate: 20, ..Limits::default() };
     let fixture = Fixture::with(Setting { limits, ..Setting::default() }).await;
-    let mut subscriber = fixture.join("subscriber").await;
-    subscriber.subscribe("a", 0).await;
-    let mut fast = fixture.join("fast").await;
+    let mut subscriber = fixture.join("subscriber");
+    subscriber.subscribe("a", 0);
+    let mut fast = fixture.join("fast");
     let began = Instant::now();
     for i in 0..60 {
-        fast.publish("a", &i.to_string(), 0, 0).await;
+        fast.publish("a", &i.to_string(), 0);
     }
-    fixture.join("other").await.ping().await;
+    fixture.join("other").ping();
     for i in 0..60 {
-        assert_eq!(subscriber.take().await, i.to_string());
+        assert_eq!(subscriber.take().text(), i.to_string());
     }
-    fast.ping().await;
+    fast.ping();
     // Two seconds' worth at once, and the rest at the rate.
     assert!(began.elapsed() >= Duration::from_millis(900), "{:?}", began.elapsed());
 }
@@ -32,11 +42,10 @@ async fn a_terminal_that_publishes_too_fast_is_read_slowly_and_loses_nothing() {
 async fn bytes_are_limited_too_and_a_large_message_is_paid_for_afterwards() {
     let limits = Limits { publish_bytes_rate: 100_000, ..Limits::default() };
     let fixture = Fixture::with(Setting { limits, ..Setting::default() }).await;
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     let began = Instant::now();
-    client.publish("a", &"x".repeat(300_000), 1, 1).await;
-    client.expect(0x40, 1).await;
-    client.ping().await;
+    client.publish("a", &"x".repeat(300_000), 1);
+    client.ping();
     assert!(began.elapsed() >= Duration::from_millis(900), "{:?}", began.elapsed());
 }
 
@@ -46,14 +55,13 @@ async fn a_drain_finds_the_disconnects_of_hundreds_of_paused_connections() {
     let fixture = Fixture::with(Setting { limits, shards: 1, ..Setting::default() }).await;
     let mut clients = Vec::new();
     for id in (0..300).map(|i| format!("tv-{i}")) {
-        let connect = Connect { id: &id, will: Some(("gone", "tv")), ..Connect::default() };
-        let (mut client, _) = Client::connect(fixture.mqtt, &connect).await;
-        client.publish("a", &"x".repeat(2_000), 1, 1).await;
-        client.expect(0x40, 1).await;
+        let connect = connect(V311, &id).will(Will::new("gone", "tv").qos(1));
+        let mut client = fixture.open(&connect);
+        client.publish("a", &"x".repeat(2_000), 1);
         clients.push(client);
     }
     for client in &mut clients {
-        client.send(0xE0, &[]).await;
+        client.send(&DISCONNECT);
     }
     fixture.edge.drain(Duration::from_secs(30)).await;
     let discarded =
@@ -65,30 +73,28 @@ async fn a_drain_finds_the_disconnects_of_hundreds_of_paused_connections() {
 async fn an_app_has_no_more_connections_than_it_may_and_a_takeover_needs_no_new_one() {
     let limits = Limits { connections_per_app: 2, ..Limits::default() };
     let fixture = Fixture::with(Setting { limits, ..Setting::default() }).await;
-    let v5 = |id| Connect { id, v5: true, ..Connect::default() };
-    let (first, _) = Client::connect(fixture.mqtt, &v5("a")).await;
-    let (_second, _) = Client::connect(fixture.mqtt, &v5("b")).await;
-    assert_eq!(Client::connect(fixture.mqtt, &v5("c")).await.1, 0x97);
-    let (_second, code) = Client::connect(fixture.mqtt, &v5("b")).await;
-    assert_eq!(code, 0);
+    let v5 = |id| connect(V5, id);
+    let first = fixture.open(&v5("a"));
+    let _second = fixture.open(&v5("b"));
+    assert_eq!(fixture.connack_reason(&v5("c")), 0x97);
+    let _second = fixture.open(&v5("b"));
     drop(first);
     fixture.leader.until("the unbind", |log| log.unbinds.iter().any(|it| it.terminal.as_str() == "a")).await;
-    assert_eq!(Client::connect(fixture.mqtt, &v5("c")).await.1, 0);
+    assert_eq!(fixture.connack_reason(&v5("c")), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_terminal_that_asks_and_never_reads_is_not_read_from_any_more() {
     let fixture = Fixture::new().await;
-    let mut silent = fixture.join("silent").await;
+    let mut socket = TcpStream::connect(fixture.mqtt).unwrap();
+    let mut silent = Client::over(Box::new(socket.try_clone().unwrap()), V311);
+    assert_eq!(silent.login(&connect(V311, "silent")).reason, 0);
     // Each PINGREQ is answered; what nobody reads fills the connection, and then TCP.
-    let pings = [0xC0, 0].repeat(1024 * 1024);
-    let written = tokio::time::timeout(Duration::from_secs(2), async {
-        for _ in 0..64 {
-            silent.send_bytes(&pings).await;
-        }
-    });
-    assert!(written.await.is_err(), "the edge takes no more");
-    fixture.join("other").await.ping().await;
+    let pings = PINGREQ.repeat(1024 * 1024);
+    socket.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
+    let error = (0..64).try_for_each(|_| socket.write_all(&pings)).expect_err("the edge takes no more");
+    assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
+    fixture.join("other").ping();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -96,25 +102,21 @@ async fn a_draining_edge_sends_its_terminals_to_its_peers_in_turn() {
     let fixture = Fixture::new().await;
     let peers = vec!["peer-1:1883".to_owned(), "peer-2:1883".to_owned()];
     fixture.leader.control(LeaderControl::Peers(peers));
-    let mut clients = Vec::new();
-    for i in 0..4 {
-        let id = format!("t{i}");
-        clients.push(
-            Client::connect(fixture.mqtt, &Connect { id: &id, v5: true, ..Connect::default() }).await.0,
-        );
-    }
-    let mut old = fixture.join("old").await;
+    let mut clients = [0, 1, 2, 3].map(|i| fixture.open(&connect(V5, &format!("t{i}"))));
+    let mut old = fixture.join("old");
     fixture.edge.drain(Duration::from_secs(10)).await;
-    let mut named = Vec::new();
-    for client in &mut clients {
-        let disconnect = client.next().await.expect("DISCONNECT");
-        assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x9C));
-        // Property 0x1C, Server Reference.
-        let text = String::from_utf8_lossy(&disconnect.body).into_owned();
-        named.extend(["peer-1:1883", "peer-2:1883"].into_iter().filter(|peer| text.contains(peer)));
-    }
+    let mut named = clients
+        .each_mut()
+        .map(|client| match client.receive() {
+            Packet::Disconnect(End { reason: 0x9C, properties }) => {
+                properties.text(SERVER_REFERENCE).unwrap().to_owned()
+            }
+            other => panic!("{other:?}"),
+        })
+        .to_vec();
     named.sort_unstable();
-    assert_eq!(named.len(), 4);
-    assert!(named.contains(&"peer-1:1883") && named.contains(&"peer-2:1883"), "{named:?}");
-    assert_eq!(old.next().await, None, "3.1.1 cannot be told");
+    named.dedup();
+    assert_eq!(named, ["peer-1:1883", "peer-2:1883"]);
+    // MQTT 3.1.1 has no DISCONNECT from the server.
+    old.is_closed();
 }

@@ -7,11 +7,16 @@ mod sessions;
 mod shared;
 mod sys;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io::{self, Read as _, Write as _},
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use crate::support::{
-    leader::{FakeLeader, message},
-    mqtt::{Client, Connect},
+use crate::{
+    support::leader::{FakeLeader, message},
+    transports::wire::{Tls, TlsClient},
 };
 use cluster_proto::{
     AppId, NodeId, Outcome, TerminalId,
@@ -20,9 +25,15 @@ use cluster_proto::{
 };
 use edge::{EdgeHandle, EdgeOptions, Kind, Limits, Listener, Listeners};
 use fabric_core::mqtt::SessionConfig;
+use harness::{
+    V5, V311, Version,
+    build::{Connect, DISCONNECT, Publish, Will, ack, subscribe},
+    client::{Client, LIMIT, Stream},
+    packet::PUBACK,
+};
 use net::{
     Endpoint,
-    certs::{CertificatePaths, Certificates},
+    certs::{AUTHORITY_FILE, CertificatePaths, Certificates},
     tls::{TerminalTls, TlsSlot},
     tokens::{Keyring, generate_key, issue_terminal, public_key},
 };
@@ -33,13 +44,16 @@ struct Fixture {
     leader: FakeLeader,
     edge: EdgeHandle,
     mqtt: SocketAddr,
-    ca: Vec<u8>,
     key: SigningKey,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 fn localhost() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
+}
+
+fn connect(version: Version, id: &str) -> Connect {
+    Connect::new(version, id).keep_alive(60)
 }
 
 struct Setting {
@@ -95,27 +109,28 @@ impl Fixture {
         if setting.with_leader {
             edge.ready().wait_for(Result::is_ok).await.expect("ready");
         }
-        Self {
-            mqtt: edge.address(Kind::Tcp).expect("MQTT"),
-            ca: server.ca_pem.clone(),
-            leader,
-            edge,
-            key,
-            _dir: dir,
-        }
+        Self { mqtt: edge.address(Kind::Tcp).expect("MQTT"), leader, edge, key, dir }
     }
 
-    async fn join(&self, id: &str) -> Client {
-        Client::join(self.mqtt, id).await
+    fn open(&self, connect: &Connect) -> Client {
+        Client::open_with(self.mqtt, connect).0
+    }
+
+    fn connack_reason(&self, connect: &Connect) -> u8 {
+        Client::ask(self.mqtt, connect).1.reason
+    }
+
+    fn join(&self, id: &str) -> Client {
+        self.open(&connect(V311, id))
     }
 
     /// Connects and waits until live deliveries reach it: a push sent before the pull was answered would do too, but
     /// then by another way.
-    async fn join_live(&self, id: &str) -> Client {
-        let mut client = self.join(id).await;
+    fn join_live(&self, id: &str) -> Client {
+        let mut client = self.join(id);
         let no = self.leader.no(id);
         self.leader.push(&[no], "hello", true);
-        assert_eq!(client.take().await, "hello");
+        assert_eq!(client.take().text(), "hello");
         client
     }
 
@@ -151,12 +166,12 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_push_reaches_a_terminal_and_only_its_acknowledgement_makes_it_delivered() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     let push = fixture.leader.push(&[fixture.leader.no("tv")], "hello", true);
-    let received = client.next_publish().await;
-    assert_eq!((received.topic.as_str(), received.payload.as_str(), received.qos), ("news", "hello", 1));
+    let received = client.message();
+    assert_eq!((received.topic.as_str(), received.text().as_str(), received.qos), ("news", "hello", 1));
     assert!(fixture.leader.with(|log| log.receipts.is_empty()));
-    client.ack(received.packet_id).await;
+    client.acknowledge(&received);
     fixture.delivered("tv", 1).await;
     assert_eq!(fixture.leader.with(|log| log.receipts[0].0), push);
 }
@@ -168,18 +183,18 @@ async fn what_was_owed_before_and_not_acknowledged_comes_in_order_whatever_the_w
     for i in 0..300 {
         fixture.leader.push(&[no], &i.to_string(), i % 3 == 0);
     }
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     for i in 300..310 {
         fixture.leader.push(&[no], &i.to_string(), i % 2 == 0);
     }
     for i in 0..200 {
-        assert_eq!(client.take().await, i.to_string());
+        assert_eq!(client.take().text(), i.to_string());
     }
     fixture.delivered("tv", 200).await;
     drop(client);
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     for i in 200..310 {
-        assert_eq!(client.take().await, i.to_string());
+        assert_eq!(client.take().text(), i.to_string());
     }
     fixture.delivered("tv", 310).await;
 }
@@ -187,42 +202,41 @@ async fn what_was_owed_before_and_not_acknowledged_comes_in_order_whatever_the_w
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_is_acknowledged_after_its_commit() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     fixture.leader.with(|log| log.hold_publishes = true);
-    client.publish("a/b", "x", 1, 9).await;
+    client.send(&Publish::new("a/b", "x").qos(1, 9).bytes(V311));
     fixture.leader.until("the publish", |log| log.published.len() == 1).await;
-    client.ping().await;
+    client.ping();
     fixture.leader.commit_publish(1);
-    let puback = client.next().await.expect("PUBACK");
-    assert_eq!((puback.first, &puback.body[..]), (0x40, &[0, 9][..]));
+    client.ack(PUBACK, 9);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_under_way_when_the_link_is_lost_takes_effect_once_and_is_acknowledged() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     fixture.leader.with(|log| log.hold_publishes = true);
-    client.publish("a/b", "x", 1, 9).await;
+    client.send(&Publish::new("a/b", "x").qos(1, 9).bytes(V311));
     fixture.leader.until("the publish", |log| log.published.len() == 1).await;
     fixture.leader.drop_link();
-    assert_eq!(client.next().await.map(|raw| raw.first), Some(0x40));
+    client.ack(PUBACK, 9);
     assert_eq!(fixture.leader.with(|log| log.published.len()), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn terminals_stay_connected_over_a_lost_link_and_get_what_came_meanwhile_once() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join_live("tv").await;
+    let mut client = fixture.join_live("tv");
     let no = fixture.leader.no("tv");
     fixture.leader.push(&[no], "in flight", true);
-    let in_flight = client.next_publish().await;
+    let in_flight = client.message();
     fixture.leader.drop_link();
     fixture.leader.push(&[no], "meanwhile", false);
-    client.ack(in_flight.packet_id).await;
-    assert_eq!(client.take().await, "meanwhile");
+    client.acknowledge(&in_flight);
+    assert_eq!(client.take().text(), "meanwhile");
     fixture.delivered("tv", 3).await;
     fixture.leader.push(&[no], "after", true);
-    assert_eq!(client.take().await, "after");
+    assert_eq!(client.take().text(), "after");
     let resumed = fixture.leader.with(|log| log.resumes.last().cloned().expect("a resume"));
     let told: Vec<_> = resumed.iter().map(|report| (report.terminal.as_str(), report.live)).collect();
     assert_eq!(told, [("tv", true)]);
@@ -231,11 +245,11 @@ async fn terminals_stay_connected_over_a_lost_link_and_get_what_came_meanwhile_o
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn qos_0_goes_to_every_local_subscriber_and_to_others_only_when_asked() {
     let fixture = Fixture::new().await;
-    let mut publisher = fixture.join("publisher").await;
+    let mut publisher = fixture.join("publisher");
     let mut subscribers = Vec::new();
     for i in 0..20 {
-        let mut client = fixture.join(&format!("s{i}")).await;
-        assert_eq!(client.subscribe(if i % 2 == 0 { "a/+" } else { "a/b" }, 0).await, 0);
+        let mut client = fixture.join(&format!("s{i}"));
+        assert_eq!(client.subscribe(if i % 2 == 0 { "a/+" } else { "a/b" }, 0), 0);
         subscribers.push(client);
     }
     let told = |log: &crate::support::leader::Log| {
@@ -247,17 +261,17 @@ async fn qos_0_goes_to_every_local_subscriber_and_to_others_only_when_asked() {
             == 2
     };
     fixture.leader.until("both filters", told).await;
-    publisher.publish("a/b", "x", 0, 0).await;
+    publisher.publish("a/b", "x", 0);
     for client in &mut subscribers {
-        assert_eq!(client.take().await, "x");
+        assert_eq!(client.take().text(), "x");
     }
     assert!(fixture.leader.with(|log| log.transients.is_empty()));
 
     fixture.leader.control(LeaderControl::ForwardTransient(true));
     // The order above and what follows take different ways: until it has arrived, nothing is forwarded.
     loop {
-        publisher.publish("c", "y", 0, 0).await;
-        publisher.ping().await;
+        publisher.publish("c", "y", 0);
+        publisher.ping();
         if fixture.leader.with(|log| !log.transients.is_empty()) {
             break;
         }
@@ -266,34 +280,31 @@ async fn qos_0_goes_to_every_local_subscriber_and_to_others_only_when_asked() {
     let (origin, app, topic) = (NodeId(3), AppId::DEFAULT, "a/b".to_owned());
     fixture.leader.transient(Transient { origin, app, topic, body, members: None, ttl_ms: None });
     for client in &mut subscribers {
-        assert_eq!(client.take().await, "from afar");
+        assert_eq!(client.take().text(), "from afar");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_push_is_shown_to_best_effort_subscribers_without_status() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join("s").await;
-    client.subscribe("a/b", 0).await;
+    let mut client = fixture.join("s");
+    client.subscribe("a/b", 0);
     let push = fixture.leader.push_message(&[], message("a/b", "x"), false, true);
-    let received = client.next_publish().await;
-    assert_eq!((received.payload.as_str(), received.qos), ("x", 0));
-    client.ping().await;
+    let received = client.message();
+    assert_eq!((received.text().as_str(), received.qos), ("x", 0));
+    client.ping();
     assert!(fixture.leader.with(|log| log.receipts.iter().all(|(p, _, _)| *p != push)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_connection_takes_over_and_the_first_is_told() {
     let fixture = Fixture::new().await;
-    let connect = Connect { id: "tv", v5: true, ..Connect::default() };
-    let (mut first, _) = Client::connect(fixture.mqtt, &connect).await;
-    let (mut second, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_eq!(code, 0);
-    let disconnect = first.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x8E));
-    assert_eq!(first.next().await, None);
+    let connect = connect(V5, "tv");
+    let mut first = fixture.open(&connect);
+    let mut second = fixture.open(&connect);
+    first.is_thrown_out(&[0x8E]);
     fixture.leader.push(&[fixture.leader.no("tv")], "for the second", true);
-    assert_eq!(second.take().await, "for the second");
+    assert_eq!(second.take().text(), "for the second");
     assert_eq!(fixture.leader.with(|log| log.unbound.len()), 1, "the leader had asked for it");
 }
 
@@ -301,32 +312,28 @@ async fn a_second_connection_takes_over_and_the_first_is_told() {
 async fn a_leader_that_binds_without_asking_leaves_the_first_to_the_edge() {
     let fixture = Fixture::new().await;
     fixture.leader.with(|log| log.binds_at_once = true);
-    let connect = Connect { id: "tv", v5: true, ..Connect::default() };
-    let (mut first, _) = Client::connect(fixture.mqtt, &connect).await;
-    let (mut second, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_eq!(code, 0);
-    let disconnect = first.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x8E));
+    let connect = connect(V5, "tv");
+    let mut first = fixture.open(&connect);
+    let mut second = fixture.open(&connect);
+    first.is_thrown_out(&[0x8E]);
     fixture.leader.push(&[fixture.leader.no("tv")], "for the second", true);
-    assert_eq!(second.take().await, "for the second");
+    assert_eq!(second.take().text(), "for the second");
     assert!(fixture.leader.with(|log| log.unbinds.is_empty()), "the terminal is still bound");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unbind_of_the_leader_closes_and_is_answered() {
     let fixture = Fixture::new().await;
-    let (mut client, _) =
-        Client::connect(fixture.mqtt, &Connect { id: "tv", v5: true, ..Connect::default() }).await;
+    let mut client = fixture.open(&connect(V5, "tv"));
     fixture.leader.unbind("tv", UnbindReason::Kicked);
-    let disconnect = client.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x98));
+    client.is_thrown_out(&[0x98]);
     fixture.leader.until("Unbound", |log| log.unbound.len() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_that_ends_is_unbound() {
     let fixture = Fixture::new().await;
-    drop(fixture.join("tv").await);
+    drop(fixture.join("tv"));
     fixture.leader.until("the unbind", |log| log.unbinds.len() == 1).await;
     assert_eq!(fixture.leader.with(|log| log.unbinds[0].terminal.to_string()), "tv");
 }
@@ -335,7 +342,7 @@ async fn a_connection_that_ends_is_unbound() {
 async fn a_queued_push_that_is_withdrawn_during_a_resume_is_not_written() {
     const BEYOND_WINDOW: usize = 70;
     let fixture = Fixture::new().await;
-    let (mut client, leader) = (fixture.join_live("tv").await, &fixture.leader);
+    let (mut client, leader) = (fixture.join_live("tv"), &fixture.leader);
     let no = leader.no("tv");
     for _ in 0..BEYOND_WINDOW {
         leader.push(&[no], "for everybody", true);
@@ -350,20 +357,20 @@ async fn a_queued_push_that_is_withdrawn_during_a_resume_is_not_written() {
     leader.until("not written", |log| log.receipts.contains(&(private, Outcome::NotWritten, no))).await;
     leader.push(&[no], "for the next user", true);
     for _ in 0..BEYOND_WINDOW {
-        assert_eq!(client.take().await, "for everybody");
+        assert_eq!(client.take().text(), "for everybody");
     }
-    assert_eq!(client.take().await, "for the next user");
+    assert_eq!(client.take().text(), "for the next user");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recalled_push_is_answered_by_what_became_of_it() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join_live("tv").await;
-    let (mut leaves, _stays) = (fixture.join_live("left").await, fixture.join_live("other").await);
+    let mut client = fixture.join_live("tv");
+    let (mut leaves, _stays) = (fixture.join_live("left"), fixture.join_live("other"));
     let [tv, left, other] = ["tv", "left", "other"].map(|id| fixture.leader.no(id));
     let push = fixture.leader.push(&[tv, left], "x", true);
-    let received = client.next_publish().await;
-    leaves.next_publish().await;
+    let received = client.message();
+    leaves.message();
     drop(leaves);
     fixture.leader.until("the unbind", |log| log.unbinds.len() == 1).await;
     fixture.leader.withdraw(push, &[tv, left, other]);
@@ -373,7 +380,7 @@ async fn a_recalled_push_is_answered_by_what_became_of_it() {
     let mut of_left = fixture.leader.with(|log| log.receipts.clone());
     of_left.retain(|(of, _, no)| (*of, *no) == (push, left));
     assert_eq!(of_left, [(push, Outcome::Unacknowledged, left)], "it may have the push");
-    client.ack(received.packet_id).await;
+    client.acknowledge(&received);
     let delivered =
         move |log: &crate::support::leader::Log| log.receipts.contains(&(push, Outcome::Delivered, tv));
     fixture.leader.until("delivered", delivered).await;
@@ -391,12 +398,16 @@ async fn only_genuine_credentials_for_this_terminal_and_app_get_in() {
         ("tv", Some("foreign"), Some(token.as_str()), 5, 0x87),
         ("tv", None, None, 4, 0x86),
     ] {
-        for (is_v5, expected) in [(false, v3), (true, v5)] {
-            let connect = Connect { id, v5: is_v5, user, password, ..Connect::default() };
-            let (mut client, code) = Client::connect(fixture.mqtt, &connect).await;
-            assert_eq!(code, expected, "{id} {user:?} v5 {is_v5}");
+        for (version, expected) in [(V311, v3), (V5, v5)] {
+            let connect = Connect {
+                user_name: user.map(Vec::from),
+                password: password.map(Vec::from),
+                ..connect(version, id)
+            };
+            let (mut client, connack) = Client::ask(fixture.mqtt, &connect);
+            assert_eq!(connack.reason, expected, "{id} {user:?} {version:?}");
             if expected > 0 {
-                assert_eq!(client.next().await, None, "refused, and closed");
+                client.is_closed();
             }
         }
     }
@@ -406,75 +417,80 @@ async fn only_genuine_credentials_for_this_terminal_and_app_get_in() {
 async fn a_revocation_disconnects_and_keeps_out() {
     let fixture = Fixture::with(Setting { anonymous: false, ..Setting::default() }).await;
     let (old, new) = (fixture.token("tv", 7, 1_000), fixture.token("tv", 7, 2_000));
-    let connect = |token| Connect {
-        id: "tv",
-        v5: true,
-        user: Some("default"),
-        password: Some(token),
-        ..Connect::default()
-    };
-    let (mut client, code) = Client::connect(fixture.mqtt, &connect(&old)).await;
-    assert_eq!(code, 0);
+    let connect = |token| connect(V5, "tv").login("default", token);
+    let mut client = fixture.open(&connect(&old));
     let terminal = Some(TerminalId::new("tv").expect("id"));
     fixture.leader.control(LeaderControl::Revoke { app: AppId::DEFAULT, terminal, issued_until: 1_500 });
-    let disconnect = client.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x87));
-    assert_eq!(Client::connect(fixture.mqtt, &connect(&old)).await.1, 0x87);
-    assert_eq!(Client::connect(fixture.mqtt, &connect(&new)).await.1, 0);
+    client.is_thrown_out(&[0x87]);
+    assert_eq!(fixture.connack_reason(&connect(&old)), 0x87);
+    assert_eq!(fixture.connack_reason(&connect(&new)), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_leader_connect_waits_and_is_then_refused_as_unavailable() {
     let limits = Limits { bind_timeout: Duration::from_millis(100), ..Limits::default() };
     let fixture = Fixture::with(Setting { with_leader: false, limits, ..Setting::default() }).await;
-    let v5 = Connect { id: "tv", v5: true, ..Connect::default() };
-    assert_eq!(Client::connect(fixture.mqtt, &v5).await.1, 0x88);
-    let v3 = Connect { id: "tv", ..Connect::default() };
-    assert_eq!(Client::connect(fixture.mqtt, &v3).await.1, 3);
+    assert_eq!(fixture.connack_reason(&connect(V5, "tv")), 0x88);
+    assert_eq!(fixture.connack_reason(&connect(V311, "tv")), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_declared_ended_closes_every_terminal_and_begins_a_new_life() {
     let fixture = Fixture::new().await;
-    let connect = Connect { id: "tv", v5: true, ..Connect::default() };
-    let (mut client, _) = Client::connect(fixture.mqtt, &connect).await;
-    client.publish("a", "x", 1, 1).await;
-    client.next().await.expect("PUBACK");
+    let connect = connect(V5, "tv");
+    let mut client = fixture.open(&connect);
+    client.publish("a", "x", 1);
     let first_life = fixture.leader.with(|log| log.incarnation);
     let reason = "declared ended".to_owned();
     fixture.leader.control(LeaderControl::Refused { reason, incarnation_over: true });
-    let disconnect = client.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x89));
+    client.is_thrown_out(&[0x89]);
     fixture.leader.until("a new life", |log| log.incarnation > first_life).await;
-    let (mut client, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_eq!(code, 0);
-    client.publish("a", "y", 1, 1).await;
-    assert_eq!(client.next().await.map(|raw| raw.first), Some(0x40), "its lanes count from 1 again");
+    let mut client = fixture.open(&connect);
+    assert!(client.publish("a", "y", 1) < 0x80, "its lanes count from 1 again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_that_reaches_no_control_node_sends_its_terminals_elsewhere_and_is_not_ready() {
     let limits = Limits { isolation_grace: Duration::from_millis(1_500), ..Limits::default() };
     let mut fixture = Fixture::with(Setting { limits, ..Setting::default() }).await;
-    let (mut client, _) =
-        Client::connect(fixture.mqtt, &Connect { id: "tv", v5: true, ..Connect::default() }).await;
+    let mut client = fixture.open(&connect(V5, "tv"));
     fixture.leader.stop();
     fixture.edge.ready().wait_for(Result::is_err).await.expect("not ready");
-    let disconnect = client.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x89));
+    client.is_thrown_out(&[0x89]);
+}
+
+struct OverTls(Tls);
+
+impl Stream for OverTls {
+    fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all(bytes)
+    }
+
+    /// The socket has its own read timeout.
+    fn receive(&mut self, into: &mut Vec<u8>, _: Instant) -> io::Result<usize> {
+        let mut chunk = [0; 16 * 1024];
+        self.0.read(&mut chunk).inspect(|len| into.extend(&chunk[..*len]))
+    }
+
+    fn shut(&mut self) {
+        self.0.sock.shut();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn terminals_connect_over_tls_and_pushes_reach_them() {
     let fixture = Fixture::new().await;
     let address = fixture.edge.address(Kind::Tls).expect("a TLS listener");
-    let mut client = Client::connect_tls(address, &fixture.ca, "tv").await;
+    let tls = TlsClient::new(&fixture.dir.path().join(AUTHORITY_FILE)).connect(address).expect("TLS");
+    let mut client = Client::over(Box::new(OverTls(tls)), V311);
+    let connack = client.login(&connect(V311, "tv"));
+    assert_eq!((connack.reason, connack.session_present), (0, false));
     let large = "x".repeat(200_000);
     for i in 0..20 {
         fixture.leader.push(&[fixture.leader.no("tv")], &format!("{i} {large}"), true);
     }
     for i in 0..20 {
-        assert_eq!(client.take().await, format!("{i} {large}"));
+        assert_eq!(client.take().text(), format!("{i} {large}"));
     }
     fixture.delivered("tv", 20).await;
 }
@@ -482,24 +498,24 @@ async fn terminals_connect_over_tls_and_pushes_reach_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_in_pieces_and_in_one_piece_are_the_same() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join("tv").await;
-    client.subscribe("a", 0).await;
+    let mut client = fixture.join("tv");
+    client.subscribe("a", 0);
     let packet = b"\x30\x04\x00\x01ax";
-    let mut other = fixture.join("other").await;
+    let mut other = fixture.join("other");
     for byte in packet {
-        client.send_bytes(&[*byte]).await;
+        client.send(&[*byte]);
         // A round trip of another connection: the byte has been seen by itself.
-        other.ping().await;
+        other.ping();
     }
-    assert_eq!(client.take().await, "x");
-    client.send_bytes(&packet.repeat(5_000)).await;
+    assert_eq!(client.take().text(), "x");
+    client.send(&packet.repeat(5_000));
     for _ in 0..5_000 {
-        assert_eq!(client.take().await, "x");
+        assert_eq!(client.take().text(), "x");
     }
-    let mut bad = fixture.join("bad").await;
-    bad.send_bytes(&[0x00, 0x00]).await;
-    assert_eq!(bad.next().await, None);
-    client.ping().await;
+    let mut bad = fixture.join("bad");
+    bad.send(&[0x00, 0x00]);
+    bad.is_closed();
+    client.ping();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -507,7 +523,7 @@ async fn a_fan_out_reaches_every_terminal_of_every_shard_in_order() {
     let fixture = Fixture::new().await;
     let mut clients = Vec::new();
     for i in 0..100 {
-        clients.push(fixture.join_live(&format!("t{i}")).await);
+        clients.push(fixture.join_live(&format!("t{i}")));
     }
     let nos: Vec<_> = (0..100).map(|i| fixture.leader.no(&format!("t{i}"))).collect();
     for i in 0..20 {
@@ -515,7 +531,7 @@ async fn a_fan_out_reaches_every_terminal_of_every_shard_in_order() {
     }
     for client in &mut clients {
         for i in 0..20 {
-            assert_eq!(client.take().await, i.to_string());
+            assert_eq!(client.take().text(), i.to_string());
         }
     }
     let all = |log: &crate::support::leader::Log| log.owed.values().all(std::collections::BTreeSet::is_empty);
@@ -525,18 +541,18 @@ async fn a_fan_out_reaches_every_terminal_of_every_shard_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_terminal_that_reads_late_gets_everything_and_holds_up_nobody() {
     let fixture = Fixture::new().await;
-    let mut slow = fixture.join_live("slow").await;
-    let mut quick = fixture.join_live("quick").await;
+    let mut slow = fixture.join_live("slow");
+    let mut quick = fixture.join_live("quick");
     let nos = [fixture.leader.no("slow"), fixture.leader.no("quick")];
     let large = "x".repeat(20_000);
     for i in 0..400 {
         fixture.leader.push(&nos, &format!("{i} {large}"), i % 2 == 0);
     }
     for i in 0..400 {
-        assert!(quick.take().await.starts_with(&format!("{i} ")));
+        assert!(quick.take().text().starts_with(&format!("{i} ")));
     }
     for i in 0..400 {
-        assert!(slow.take().await.starts_with(&format!("{i} ")));
+        assert!(slow.take().text().starts_with(&format!("{i} ")));
     }
     fixture.delivered("slow", 401).await;
 }
@@ -544,14 +560,12 @@ async fn a_terminal_that_reads_late_gets_everything_and_holds_up_nobody() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_edge_says_good_bye_and_leaves_nothing_uncommitted() {
     let fixture = Fixture::new().await;
-    let (mut client, _) =
-        Client::connect(fixture.mqtt, &Connect { id: "tv", v5: true, ..Connect::default() }).await;
+    let mut client = fixture.open(&connect(V5, "tv"));
     fixture.leader.push(&[fixture.leader.no("tv")], "x", true);
-    client.take().await;
-    client.ping().await;
+    client.take();
+    client.ping();
     fixture.edge.drain(Duration::from_secs(10)).await;
-    let disconnect = client.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x8B));
+    client.is_thrown_out(&[0x8B]);
     fixture.leader.with(|log| {
         assert!(log.draining);
         assert_eq!(log.unbinds.len(), 1);
@@ -563,12 +577,12 @@ async fn a_drained_edge_says_good_bye_and_leaves_nothing_uncommitted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_draining_edge_reads_the_answers_among_its_deliveries() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join("tv").await;
+    let mut client = fixture.join("tv");
     fixture.leader.with(|log| log.hold_publishes = true);
-    client.publish("a/b", "x", 1, 9).await;
+    client.send(&Publish::new("a/b", "x").qos(1, 9).bytes(V311));
     fixture.leader.until("the publish", |log| log.published.len() == 1).await;
     let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
-    assert_eq!(client.next().await, None);
+    client.is_closed();
     fixture.leader.commit_publish_among_deliveries(1);
     tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
 }
@@ -576,10 +590,10 @@ async fn a_draining_edge_reads_the_answers_among_its_deliveries() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_draining_edge_that_loses_its_link_repeats_a_disconnect_on_the_next() {
     let fixture = Fixture::new().await;
-    let client = fixture.join("tv").await;
-    let _closed_by_the_drain = fixture.join("phone").await;
+    let client = fixture.join("tv");
+    let _closed_by_the_drain = fixture.join("phone");
     fixture.leader.with(|log| log.hold_unbinds = true);
-    client.disconnect().await;
+    client.bye();
     let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
     fixture.leader.until("both Unbinds", |log| log.unbinds.len() == 2).await;
     let heartbeats = fixture.leader.with(|log| log.heartbeats);
@@ -594,16 +608,16 @@ async fn a_draining_edge_that_loses_its_link_repeats_a_disconnect_on_the_next() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drain_honours_a_disconnect_that_waits_behind_unanswered_packets() {
     let fixture = Fixture::new().await;
-    let connect = Connect { id: "tv", will: Some(("gone", "tv")), ..Connect::default() };
-    let (mut client, _) = Client::connect(fixture.mqtt, &connect).await;
+    let connect = connect(V311, "tv").will(Will::new("gone", "tv").qos(1));
+    let mut client = fixture.open(&connect);
     fixture.leader.with(|log| log.hold_publishes = true);
-    client.publish("a/b", "x", 1, 9).await;
+    client.send(&Publish::new("a/b", "x").qos(1, 9).bytes(V311));
     // The SUBSCRIBE waits for the commit of the message that it matches.
-    client.send_subscribe("a/b", 1).await;
-    client.send(0xE0, &[]).await;
+    client.send(&subscribe(V311, 7, &[("a/b", 1)], &[]));
+    client.send(&DISCONNECT);
     fixture.leader.until("the publish", |log| log.published.len() == 1).await;
     let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
-    while client.next().await.is_some() {}
+    while client.next(Instant::now() + LIMIT).is_some() {}
     fixture.leader.commit_publish_among_deliveries(1);
     fixture.leader.until("the Unbind", |log| log.unbinds.len() == 1).await;
     assert_eq!(fixture.leader.with(|log| log.unbinds[0].will), WillFate::Discard);
@@ -614,8 +628,8 @@ async fn a_drain_honours_a_disconnect_that_waits_behind_unanswered_packets() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_waits_for_a_lease_is_delivered_when_it_comes() {
     let fixture = Fixture::new().await;
-    let mut client = fixture.join_live("tv").await;
-    client.ping().await;
+    let mut client = fixture.join_live("tv");
+    client.ping();
     let (window, no) = (usize::from(SessionConfig::default().inflight_max), fixture.leader.no("tv"));
     // As many behind the window as keep it from asking for more.
     for i in 0..window + 100 {
@@ -623,7 +637,7 @@ async fn what_waits_for_a_lease_is_delivered_when_it_comes() {
     }
     let mut in_flight = Vec::new();
     for _ in 0..window {
-        in_flight.push(client.next_publish().await.packet_id);
+        in_flight.push(client.message().id);
     }
     fixture.leader.with(|log| log.hold_heartbeats = true);
     tokio::time::sleep(Duration::from_millis(FakeLeader::LEASE_MS + 100)).await;
@@ -631,9 +645,9 @@ async fn what_waits_for_a_lease_is_delivered_when_it_comes() {
     let resumes = fixture.leader.with(|log| log.resumes.len());
     fixture.leader.until("a resume", |log| log.resumes.len() > resumes).await;
     for packet_id in in_flight {
-        client.ack(packet_id).await;
+        client.send(&ack(PUBACK, packet_id));
     }
-    client.ping().await;
+    client.ping();
     fixture.leader.with(|log| log.hold_heartbeats = false);
-    assert_eq!(client.take().await, format!("{window}"));
+    assert_eq!(client.take().text(), format!("{window}"));
 }

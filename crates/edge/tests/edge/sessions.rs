@@ -6,16 +6,23 @@ use cluster_proto::{
     AppId, TerminalId,
     link::{LeaderControl, UnbindReason, WillFate},
 };
+use harness::{
+    V5, V311,
+    build::{Connect, Will, auth},
+    client::Client,
+    packet::{End, Packet},
+    property::{self, Property, id},
+};
 
-use super::{Fixture, Setting};
-use crate::support::mqtt::{Client, Connect, put_properties, put_property};
+use super::{Fixture, Setting, connect};
+
+const REAUTHENTICATE: u8 = 0x19;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_will_goes_to_the_leader_and_is_discarded_only_by_a_good_bye() {
     let fixture = Fixture::new().await;
-    let connect = Connect { id: "tv", will: Some(("gone", "tv")), ..Connect::default() };
-    let (client, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_eq!(code, 0);
+    let connect = connect(V311, "tv").will(Will::new("gone", "tv").qos(1));
+    let client = fixture.open(&connect);
     let will = fixture.leader.with(|log| log.binds[0].will.clone()).expect("a will");
     assert_eq!(
         (will.message.topic.as_str(), &will.message.payload[..], will.delay_s),
@@ -23,8 +30,8 @@ async fn a_will_goes_to_the_leader_and_is_discarded_only_by_a_good_bye() {
     );
     drop(client);
     fixture.leader.until("the unbind", |log| log.unbinds.len() == 1).await;
-    let (client, _) = Client::connect(fixture.mqtt, &connect).await;
-    client.disconnect().await;
+    let client = fixture.open(&connect);
+    client.bye();
     fixture.leader.until("the unbind", |log| log.unbinds.len() == 2).await;
     let fates: Vec<WillFate> =
         fixture.leader.with(|log| log.unbinds.iter().map(|unbind| unbind.will).collect());
@@ -35,7 +42,7 @@ async fn a_will_goes_to_the_leader_and_is_discarded_only_by_a_good_bye() {
 async fn a_later_bind_has_a_larger_number_whatever_shard_its_connection_is_on() {
     let fixture = Fixture::with(Setting { shards: 4, ..Setting::default() }).await;
     for _ in 0..30 {
-        fixture.join("tv").await.ping().await;
+        fixture.join("tv").ping();
     }
     let numbers: Vec<u64> = fixture.leader.with(|log| log.binds.iter().map(|bind| bind.bind_no).collect());
     assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
@@ -46,35 +53,34 @@ async fn a_later_bind_has_a_larger_number_whatever_shard_its_connection_is_on() 
 async fn a_binding_whose_end_came_first_is_not_kept() {
     let fixture = Fixture::new().await;
     fixture.leader.with(|log| log.ends_at_once = true);
-    let connect = Connect { id: "tv", v5: true, ..Connect::default() };
-    let (mut client, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_ne!(code, 0, "the leader has kicked the terminal");
-    assert_eq!(client.next().await, None);
+    let connect = connect(V5, "tv");
+    let (mut client, connack) = Client::ask(fixture.mqtt, &connect);
+    assert_ne!(connack.reason, 0, "the leader has kicked the terminal");
+    client.is_closed();
     // It was to be the session's: the leader is told that this connection has ended.
     fixture.leader.until("the end", |log| !log.unbinds.is_empty()).await;
     let end = fixture.leader.with(|log| log.unbinds.remove(0));
     assert_eq!((end.bind_no, end.will), (1, WillFate::Discard));
     fixture.leader.with(|log| log.ends_at_once = false);
-    let (_client, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_eq!(code, 0);
+    let _client = fixture.open(&connect);
 }
 
 /// What the leader does once a binding is gone must not come before what its end says of will and session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_binding_that_ended_by_itself_is_given_up_only_when_its_end_is_committed() {
     let fixture = Fixture::new().await;
-    let connect = Connect { id: "tv", will: Some(("gone", "tv")), ..Connect::default() };
-    let (client, _) = Client::connect(fixture.mqtt, &connect).await;
+    let connect = connect(V311, "tv").will(Will::new("gone", "tv").qos(1));
+    let client = fixture.open(&connect);
     let terminal = TerminalId::new("tv").expect("id");
     let epoch = fixture.leader.with(|log| {
         log.hold_unbinds = true;
         log.bound[&terminal]
     });
-    client.disconnect().await;
+    client.bye();
     fixture.leader.until("the end", |log| log.unbinds.len() == 1).await;
     let reason = UnbindReason::TakenOver;
     fixture.leader.control(LeaderControl::Unbind { terminal, app: AppId::DEFAULT, epoch, reason });
-    fixture.join("another").await.ping().await;
+    fixture.join("another").ping();
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(fixture.leader.with(|log| log.unbound.clone()), []);
     fixture.leader.answer_unbinds();
@@ -85,12 +91,10 @@ async fn a_binding_that_ended_by_itself_is_given_up_only_when_its_end_is_committ
 async fn a_fresh_credential_takes_the_place_of_the_old_without_a_new_connection() {
     let fixture = Fixture::with(Setting { anonymous: false, ..Setting::default() }).await;
     let (old, new) = (fixture.token("tv", 7, 1_000), fixture.token("tv", 7, 2_000));
-    let connect = Connect { id: "tv", v5: true, method: Some(("JWT", &old)), ..Connect::default() };
-    let (mut client, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_eq!(code, 0);
-    client.send(0xF0, &auth(&new)).await;
-    let auth = client.next().await.expect("AUTH");
-    assert_eq!((auth.first, auth.body[0]), (0xF0, 0x00));
+    let connect = Connect { properties: jwt(&old), ..connect(V5, "tv") };
+    let mut client = fixture.open(&connect);
+    client.send(&auth(REAUTHENTICATE, &jwt(&new)));
+    assert!(matches!(client.receive(), Packet::Auth(End { reason: 0, .. })));
 
     let terminal = Some(TerminalId::new("tv").expect("id"));
     fixture.leader.control(LeaderControl::Revoke { app: AppId::DEFAULT, terminal, issued_until: 1_500 });
@@ -98,25 +102,19 @@ async fn a_fresh_credential_takes_the_place_of_the_old_without_a_new_connection(
     fixture.leader.until("a resume", |log| log.resumes.len() == 2).await;
     let issued_at = fixture.leader.with(|log| log.resumes[1][0].credential_issued_at);
     assert_eq!(issued_at, 2_000);
-    client.ping().await;
+    client.ping();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_credential_of_another_terminal_ends_the_connection() {
     let fixture = Fixture::with(Setting { anonymous: false, ..Setting::default() }).await;
     let (own, foreign) = (fixture.token("tv", 7, 1_000), fixture.token("radio", 8, 2_000));
-    let connect = Connect { id: "tv", v5: true, method: Some(("JWT", &own)), ..Connect::default() };
-    let (mut client, _) = Client::connect(fixture.mqtt, &connect).await;
-    client.send(0xF0, &auth(&foreign)).await;
-    let disconnect = client.next().await.expect("DISCONNECT");
-    assert_eq!((disconnect.first, disconnect.body[0]), (0xE0, 0x87));
+    let connect = Connect { properties: jwt(&own), ..connect(V5, "tv") };
+    let mut client = fixture.open(&connect);
+    client.send(&auth(REAUTHENTICATE, &jwt(&foreign)));
+    client.is_thrown_out(&[0x87]);
 }
 
-/// AUTH 0x19, Re-authenticate.
-fn auth(token: &str) -> Vec<u8> {
-    let (mut body, mut properties) = (vec![0x19], Vec::new());
-    put_property(&mut properties, 0x15, "JWT");
-    put_property(&mut properties, 0x16, token);
-    put_properties(&mut body, &properties);
-    body
+fn jwt(token: &str) -> Vec<Property> {
+    vec![property::text(id::AUTH_METHOD, "JWT"), property::binary(id::AUTH_DATA, token.as_bytes())]
 }

@@ -1,4 +1,3 @@
-//! A leader and MQTT clients for tests of the edge.
+//! A leader for tests of the edge.
 
 pub(crate) mod leader;
-pub(crate) mod mqtt;

@@ -4,7 +4,7 @@ mod client_rules;
 mod connection_limits;
 mod proxy;
 mod tls;
-mod wire;
+pub(crate) mod wire;
 mod ws;
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};

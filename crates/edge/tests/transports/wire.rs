@@ -9,6 +9,10 @@ use std::{
 };
 
 use edge::Kind;
+use harness::{
+    V5, V311,
+    build::{self, Connect, Publish},
+};
 use net::certs::CertificatePaths;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
@@ -135,33 +139,22 @@ pub(crate) fn open(kind: Kind, address: SocketAddr, ca: &Path) -> Box<dyn Wire> 
 
 /// CONNECT of a 3.1.1 client with a clean session.
 pub(crate) fn connect(id: &str) -> Vec<u8> {
-    let len = (12 + id.len()) as u8;
-    [&[0x10, len, 0, 4][..], b"MQTT", &[4, 2, 0, 60, 0, id.len() as u8], id.as_bytes()].concat()
+    Connect::new(V311, id).keep_alive(60).bytes()
 }
 
 /// CONNECT of an MQTT 5 client with a clean session.
 pub(crate) fn connect_v5(id: &str) -> Vec<u8> {
-    let len = (13 + id.len()) as u8;
-    [&[0x10, len, 0, 4][..], b"MQTT", &[5, 2, 0, 60, 0, 0, id.len() as u8], id.as_bytes()].concat()
+    Connect::new(V5, id).keep_alive(60).bytes()
 }
 
 /// SUBSCRIBE at QoS 0.
 pub(crate) fn subscribe(filter: &str) -> Vec<u8> {
-    let len = (5 + filter.len()) as u8;
-    [&[0x82, len, 0, 1, 0, filter.len() as u8], filter.as_bytes(), &[0]].concat()
+    build::subscribe(V311, 1, &[(filter, 0)], &[])
 }
 
 /// PUBLISH at QoS 0.
 pub(crate) fn publish(topic: &str, payload: &[u8]) -> Vec<u8> {
-    let mut len = 2 + topic.len() + payload.len();
-    let mut packet = vec![0x30];
-    while len > 0x7F {
-        packet.push(0x80 | (len & 0x7F) as u8);
-        len >>= 7;
-    }
-    packet.push(len as u8);
-    packet.extend_from_slice(&[0, topic.len() as u8]);
-    [&packet[..], topic.as_bytes(), payload].concat()
+    Publish { payload: payload.to_vec(), ..Publish::new(topic, "") }.bytes(V311)
 }
 
 pub(crate) const PING: &[u8] = &[0xC0, 0];
