@@ -30,7 +30,7 @@ use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 use anyhow::{Context, Result};
 use tokio::task::JoinSet;
 
-use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User, webhooks::Receiver};
+use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User};
 pub(crate) use self::{
     bridge::wait_passed,
     crowd::{Crowd, Moment},
@@ -47,7 +47,7 @@ use crate::{
     terminal::{CHAT, PASSWORD},
     world::World,
 };
-use harness::{cluster::Cluster, network};
+use harness::{cluster::Cluster, mock_server::MockServer, network};
 
 /// The client ids of the members of the shared subscription.
 const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
@@ -60,7 +60,7 @@ const RETRY_LIMIT: Duration = Duration::from_secs(360);
 pub(crate) struct Features {
     bridge: Bridge,
     events: Reader,
-    webhooks: Receiver,
+    webhooks: MockServer,
     _workers: JoinSet<()>,
 }
 
@@ -80,7 +80,7 @@ impl Features {
     ) -> Result<Self> {
         let host = host(cluster);
         logins::configure(cluster, world, terminals).await.context("logins")?;
-        let webhooks = Receiver::start(cluster, world, host).await.context("webhooks")?;
+        let webhooks = webhooks::start(cluster, world, host).await.context("webhooks")?;
         let events = Reader::start(cluster, api, world).await.context("events")?;
         let bridge = Bridge::start(cluster, world, host, seed).await.context("the bridge")?;
         let mut workers = JoinSet::new();
@@ -107,7 +107,7 @@ impl Features {
     /// When all is quiet: reads what is left to read.
     pub(crate) async fn finish(self, api: &Api, world: &World) -> Result<()> {
         // In this order, so that every event that was posted is read too.
-        self.webhooks.stop().await;
+        drop(self.webhooks);
         self.events.finish().await.context("events")?;
         labels::list(api, world).await.context("labels")
     }

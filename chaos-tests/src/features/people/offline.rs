@@ -135,7 +135,7 @@ impl Offline {
         let node = &cluster.nodes[self.round % cluster.nodes.len()];
         let edge = node.at(node.ports.ws);
         let response = inbox::send(edge, &self.last_users_secret, "GET /inbox", "").await?;
-        ensure!(response.starts_with("HTTP/1.1 401"), "the last user's inbox secret got {response}");
+        ensure!(response.status() == 401, "the last user's inbox secret got {response:?}");
         if fault == Fault::RotateKey {
             self.sign_in(cluster).await?;
         }

@@ -6,12 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::{Cluster, READY_LIMIT, wait_until};
+use harness::{
+    cluster::{Cluster, READY_LIMIT, wait_until},
+    mock_server::MockServer,
+};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{TOPIC, command, device::Device};
-use crate::features::{host, webhooks::Receiver};
+use crate::features::{host, webhooks};
 
 const DEVICES: [&str; 2] = ["slate", "pad"];
 
@@ -20,7 +23,7 @@ pub(super) struct Records {
     devices: Vec<Device>,
     /// The keys of the fallback's items, by user.
     keys: watch::Receiver<BTreeMap<String, BTreeSet<String>>>,
-    _receiver: Receiver,
+    _receiver: MockServer,
     round: u32,
 }
 
@@ -34,8 +37,8 @@ impl Records {
                 posted.send_modify(|keys| keys.entry(user).or_default().extend([item["key"].to_string()]));
             }
         };
-        let receiver = Receiver::listen(host(cluster), record).await?;
-        command(cluster, &format!("webhook set --fallback {}", receiver.url)).await?;
+        let receiver = webhooks::listen(host(cluster), record);
+        command(cluster, &format!("webhook set --fallback {}", receiver.url())).await?;
         command(cluster, &format!("app update {} --caps offers=1/31d --fallback-per user", super::APP))
             .await?;
         let mut records = Self { devices: Vec::new(), keys, _receiver: receiver, round: 0 };

@@ -18,14 +18,17 @@ mod wakes;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_proto::Level;
-use harness::cluster::{Cluster, READY_LIMIT, wait_until};
+use harness::{
+    cluster::{Cluster, READY_LIMIT, wait_until},
+    mock_server::MockServer,
+};
 use serde_json::Value;
 use tokio::sync::watch;
 use wake_mocks::{Kind, Mock};
 
 use self::{hand_overs::HandOvers, natives::Natives, phone::Phone, television::Television};
 pub(crate) use self::{lost_period::LostPeriod, natives::APP as NATIVES_APP};
-use super::{RETRY_LIMIT, webhooks::Receiver};
+use super::{RETRY_LIMIT, webhooks};
 use crate::{api::Api, faults::Fault, phones};
 
 pub(crate) const APP: &str = "sleepers";
@@ -49,7 +52,7 @@ pub(crate) struct Sleepers {
     natives: Natives,
     television: Television,
     hand_overs: watch::Sender<HandOvers>,
-    _webhook: Receiver,
+    _webhook: MockServer,
     /// The pushes that wake, one for each fault.
     waking: Vec<u64>,
     is_level_9: bool,
@@ -70,9 +73,8 @@ impl Sleepers {
         let hand_overs = watch::Sender::new(HandOvers::default());
         let posted = hand_overs.clone();
         let webhook =
-            Receiver::listen(super::host(cluster), move |data| posted.send_modify(|it| it.record(data)))
-                .await?;
-        command(cluster, &format!("webhook set --fallback {}", webhook.url)).await?;
+            webhooks::listen(super::host(cluster), move |data| posted.send_modify(|it| it.record(data)));
+        command(cluster, &format!("webhook set --fallback {}", webhook.url())).await?;
         for id in [ABSENT, television::ID] {
             command(cluster, &format!("terminal register {id}")).await?;
         }

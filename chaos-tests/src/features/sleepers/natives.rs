@@ -5,14 +5,17 @@
 use std::{collections::BTreeSet, fs};
 
 use anyhow::{Context as _, Result};
-use harness::cluster::{Cluster, wait_until};
+use harness::{
+    cluster::{Cluster, wait_until},
+    mock_server::MockServer,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::watch;
 use wake_mocks::{Device, Kind, Mock};
 
 use crate::{
-    features::{RETRY_LIMIT, host, webhooks::Receiver},
+    features::{RETRY_LIMIT, host, webhooks},
     phones,
 };
 
@@ -23,7 +26,7 @@ pub(super) struct Natives {
     devices: [Device; 2],
     /// The pushes whose wakes the webhook has got.
     posted: watch::Receiver<BTreeSet<u64>>,
-    webhook: Receiver,
+    webhook: MockServer,
     files: TempDir,
     pushes: Vec<u64>,
 }
@@ -38,7 +41,7 @@ impl Natives {
             let wakes = data["wakes"].as_array().into_iter().flatten();
             post.send_modify(|pushes| pushes.extend(wakes.filter_map(|wake| wake["push"].as_u64())));
         };
-        let webhook = Receiver::listen(host(cluster), record).await?;
+        let webhook = webhooks::listen(host(cluster), record);
         let (devices, files) = ([Kind::Fcm, Kind::Apns].map(|kind| mock.device(kind)), TempDir::new()?);
         let [fcm, apns] = devices.each_ref().map(Device::token);
         let table =
@@ -53,7 +56,7 @@ impl Natives {
         let [devices, secret] =
             ["devices.csv", "secret"].map(|name| self.files.path().join(name).display().to_string());
         if self.pushes.is_empty() {
-            let account = ["--url", &self.webhook.url, "--channel", "vendor=10", "--secret-file", &secret];
+            let account = ["--url", &self.webhook.url(), "--channel", "vendor=10", "--secret-file", &secret];
             command(cluster, &[&["wake", "set", "webhook"][..], &account].concat()).await?;
         }
         command(cluster, &["import", &devices]).await?;

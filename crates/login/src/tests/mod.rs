@@ -5,21 +5,15 @@ mod certificates;
 mod hooks;
 mod tokens;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-};
+use std::sync::{Arc, Mutex};
 
 use cluster_proto::{
     AppId,
     link::ListenerKind,
     login::{CLIENT_ID, LoginApp, LoginMethod, LoginStep, Secret, USER_NAME, User, UserRow},
 };
+use harness::{http::Response, mock_server::MockServer};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
-    net::TcpListener,
-};
 
 use crate::{Attempt, Chain, Identity, Users, Verdict, hash};
 
@@ -90,55 +84,23 @@ async fn told(chain: &Chain, attempt: &Attempt) -> Vec<&'static str> {
     told
 }
 
-/// An HTTP server that answers what it is told to; with status 0, never.
+/// An HTTP server with a response that the test can change. With status 0 it never responds.
 struct Server {
-    url: String,
-    answer: Arc<Mutex<(u16, String)>>,
-    /// Headers and body of each call.
-    calls: Arc<Mutex<Vec<Call>>>,
+    http: MockServer,
+    response: Arc<Mutex<Response>>,
 }
 
-type Call = (HashMap<String, String>, Value);
-
 impl Server {
-    async fn start(status: u16, body: impl ToString) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        let server =
-            Self { url, answer: Arc::new(Mutex::new((status, body.to_string()))), calls: Arc::default() };
-        let (answer, calls) = (Arc::clone(&server.answer), Arc::clone(&server.calls));
-        tokio::spawn(async move {
-            let mut unanswered = Vec::new();
-            while let Ok((tcp, _)) = listener.accept().await {
-                let (mut tcp, mut head) = (BufReader::new(tcp), String::new());
-                while !head.ends_with("\r\n\r\n") && tcp.read_line(&mut head).await.is_ok_and(|len| len > 0) {
-                }
-                let pairs = head.lines().filter_map(|line| line.split_once(": "));
-                let headers: HashMap<_, _> =
-                    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-                let mut body = vec![0; headers.get("content-length").map_or(0, |len| len.parse().unwrap())];
-                let _ = tcp.read_exact(&mut body).await;
-                calls.lock().unwrap().push((headers, serde_json::from_slice(&body).unwrap_or_default()));
-                let (status, body) = answer.lock().unwrap().clone();
-                let text = format!(
-                    "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
-                    body.len()
-                );
-                match status {
-                    0 => unanswered.push(tcp),
-                    _ => drop(tcp.write_all(text.as_bytes()).await),
-                }
-            }
-        });
-        server
+    fn start(status: u16, body: impl ToString) -> Self {
+        let response = Arc::new(Mutex::new(Response::new(status).with_body(body.to_string())));
+        let shared = Arc::clone(&response);
+        let http =
+            MockServer::start(move |_| Some(shared.lock().unwrap().clone()).filter(|it| it.status() > 0));
+        Self { http, response }
     }
 
     fn answers(&self, status: u16, body: impl ToString) {
-        *self.answer.lock().unwrap() = (status, body.to_string());
-    }
-
-    fn called(&self) -> usize {
-        self.calls.lock().unwrap().len()
+        *self.response.lock().unwrap() = Response::new(status).with_body(body.to_string());
     }
 }
 

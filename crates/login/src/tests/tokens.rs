@@ -116,9 +116,8 @@ async fn claims_name_app_terminal_alias_and_tags() {
 #[tokio::test]
 async fn a_key_set_is_fetched_once_and_again_for_a_new_key_and_kept_while_its_issuer_is_down() {
     let made = of_others();
-    let server =
-        Server::start(200, json!({ "keys": [{ "kty": "oct", "k": "c2VjcmV0" }, made[0]["jwk"]] })).await;
-    let chain = chain([jwt(JwtKeys::Url(server.url.clone()))]);
+    let server = Server::start(200, json!({ "keys": [{ "kty": "oct", "k": "c2VjcmV0" }, made[0]["jwk"]] }));
+    let chain = chain([jwt(JwtKeys::Url(server.http.url()))]);
     let [old, new, unknown] = [0, 2, 4].map(|at| showing(&made[at]["token"]));
     tokio::join!(admitted(&chain, &old), admitted(&chain, &old));
     assert_eq!(
@@ -126,7 +125,7 @@ async fn a_key_set_is_fetched_once_and_again_for_a_new_key_and_kept_while_its_is
         "pass",
         "a published secret is none"
     );
-    assert_eq!(server.called(), 1);
+    assert_eq!(server.http.requests().len(), 1);
     server.answers(200, json!({ "keys": [made[2]["jwk"]] }));
     admitted(&chain, &new).await;
     assert_eq!(decide(&chain, &old).await.name(), "pass");
@@ -156,10 +155,10 @@ fn a_key_for_other_operations_is_left_out() {
 async fn a_key_set_may_map_ids_to_certificates() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
-    let server = Server::start(200, json!({ "k1": certificate.pem() })).await;
+    let server = Server::start(200, json!({ "k1": certificate.pem() }));
     let parts = [json!({ "alg": "EdDSA", "kid": "k1" }), json!({ "sub": "tv-1" })];
     let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = URL_SAFE_NO_PAD.encode(rcgen::SigningKey::sign(&key, message.as_bytes()).unwrap());
     let token = format!("{message}.{signature}").into();
-    admitted(&chain([jwt(JwtKeys::Url(server.url.clone()))]), &showing(&token)).await;
+    admitted(&chain([jwt(JwtKeys::Url(server.http.url()))]), &showing(&token)).await;
 }
