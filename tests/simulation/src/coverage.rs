@@ -41,6 +41,8 @@ branches! {
     LostHint: "the hint of a push was lost",
     ColdReplica: "a replica restarted with cold caches",
     LevelRaised: "the level was raised during the run",
+    FrameRewritten: "a frame took an older form for its link",
+    FrameOmitted: "a frame was omitted on an older link",
     SettingsChanged: "a live edge received new settings",
     SettingsBeforeWelcome: "settings preceded the Welcome of a new link",
     PayloadFetched: "an edge fetched a payload",

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    EdgeMs, Level,
+    EdgeMs,
     link::{LeaderControl, UnbindReason},
     settings::SharedSettings,
 };
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The number of control nodes.
-const SEEDS: usize = 3;
+pub(crate) const SEEDS: usize = 3;
 /// An edge that is stopped has so long to redirect its terminals, and as long again to drain.
 const STOP_WITHIN_MS: u64 = 2_000;
 /// The kinds of waiting items that change the log.
@@ -166,7 +166,7 @@ impl Edge {
                 _ => {}
             }
         }
-        cx.oracle.edge_received(cx.time.now(), &frame);
+        cx.oracle.edge_received(cx.time.now(), self.index, &frame);
         match frame {
             ToEdge::Frame(frame) => process.edge.receive(frame),
             ToEdge::Deliver(frame) => process.edge.receive_delivery(frame),
@@ -301,7 +301,7 @@ impl Edge {
             Work::Wake(number) if number == process.wake.0 => Cause::Wake,
             Work::Dialled(link, is_open) if process.link == Some((link, false)) => {
                 process.link = is_open.then_some((link, true));
-                Cause::Dialled(is_open.then_some(Level::NEWEST))
+                Cause::Dialled(is_open.then(|| around.links.level(cx, link)))
             }
             Work::Hub(cause) => cause,
             Work::Wake(_) | Work::Dialled(..) => return,

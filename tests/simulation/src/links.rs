@@ -3,7 +3,10 @@
 
 use std::collections::VecDeque;
 
-use cluster_proto::link::{EdgeControl, LeaderControl, Publish};
+use cluster_proto::{
+    Feature, Level,
+    link::{Deliver, EdgeControl, ForLevel, LeaderControl, Order, Publish, Transient},
+};
 use control::machine::LinkId;
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
@@ -56,6 +59,11 @@ impl Links {
         &mut self.links[link.0 as usize]
     }
 
+    pub(crate) fn level(&self, cx: &Context, link: LinkId) -> Level {
+        let Link { edge, node, .. } = self.links[link.0 as usize];
+        cx.profile.link_level(edge, node)
+    }
+
     /// Returns the term of the leader that serves a link, while the link is open.
     pub(crate) fn served_by(&self, link: LinkId) -> Option<u64> {
         let link = &self.links[link.0 as usize];
@@ -69,6 +77,8 @@ impl Links {
     }
 
     pub(crate) fn send_up(&mut self, cx: &mut Context, id: LinkId, frame: ToLeader) {
+        let level = self.level(cx, id);
+        cx.oracle.check_level_up(level, &frame);
         let (now, link) = (cx.now(), self.get(id));
         let stream = match &frame {
             ToLeader::Control(frame) => (0, cx.trace.mix_frame(now, frame)),
@@ -84,11 +94,22 @@ impl Links {
         cx.time.send(&mut link.up[stream], delay, Event::Up(id, frame));
     }
 
+    /// Sends a QoS 0 message on the stream that the link's level uses for it.
+    pub(crate) fn send_transient(&mut self, cx: &mut Context, id: LinkId, frame: Transient, order: Order) {
+        let frame = match self.level(cx, id).has(Feature::MessageOrder) {
+            true => ToEdge::Deliver(Deliver::Transient(order, frame)),
+            false => ToEdge::Frame(FromLeader::Transient(frame)),
+        };
+        self.send_down(cx, id, frame);
+    }
+
     pub(crate) fn send_down(&mut self, cx: &mut Context, id: LinkId, frame: ToEdge) {
-        let (now, link) = (cx.now(), self.get(id));
+        let (now, level, link) = (cx.now(), self.level(cx, id), self.get(id));
         if link.is_closed_by_leader {
             return;
         }
+        let Some(frame) = translate(cx, level, frame) else { return };
+        cx.oracle.check_level_down(level, &frame);
         let stream = match &frame {
             ToEdge::Frame(FromLeader::Closed(_)) => (0, ()),
             ToEdge::Frame(FromLeader::Control(frame)) => (0, cx.trace.mix_frame(now, frame)),
@@ -186,6 +207,31 @@ impl Links {
         self.get(id).is_closed_by_leader = true;
         cx.time.after(FAREWELL, Event::LinkClosed(id));
     }
+}
+
+/// Translates a frame for the level of its link, as the link's task does in a real node.
+fn translate(cx: &mut Context, level: Level, frame: ToEdge) -> Option<ToEdge> {
+    fn counted<T: ForLevel + Clone + PartialEq>(cx: &mut Context, level: Level, frame: T) -> Option<T> {
+        let sent = frame.clone().for_level(level);
+        if sent != Some(frame) {
+            cx.reach(if sent.is_some() { Branch::FrameRewritten } else { Branch::FrameOmitted });
+        }
+        sent
+    }
+    Some(match frame {
+        frame if level == Level::NEWEST => frame,
+        ToEdge::Deliver(frame) => ToEdge::Deliver(counted(cx, level, frame)?),
+        ToEdge::Frame(frame) => ToEdge::Frame(match frame {
+            // An older edge has no use for a level above its own, but the code that stands in for it would.
+            FromLeader::Control(LeaderControl::Level(of_cluster)) => {
+                FromLeader::Control(LeaderControl::Level(of_cluster.min(level)))
+            }
+            FromLeader::Control(frame) => FromLeader::Control(counted(cx, level, frame)?),
+            FromLeader::Session(frame) => FromLeader::Session(counted(cx, level, frame)?),
+            FromLeader::Published(frame) => FromLeader::Published(counted(cx, level, frame)?),
+            other => other,
+        }),
+    })
 }
 
 /// The reason with which an edge notices a cut.

@@ -160,6 +160,14 @@ fn no_leader_purges_with_an_older_retention_than_its_tables_hold() {
 }
 
 #[test]
+fn links_of_older_levels_carry_translated_frames_and_keep_the_invariants_of_those_levels() {
+    assert_reached(
+        (29_000_000..).step_by(20).take(10).flat_map(|seed| [seed + 16, seed + 18]),
+        &[Branch::FrameRewritten, Branch::FrameOmitted],
+    );
+}
+
+#[test]
 fn joining_machines_keep_their_ids_and_overuse_no_token() {
     let mut coverage = Coverage::default();
     for seed in [33, 73, 113] {

@@ -28,7 +28,9 @@ pub(super) struct Clients {
     /// Whether they ever did, which ends subscriptions.
     pub(super) was_denied: bool,
     pub(super) may_refuse: bool,
-    /// Set once the cluster is at level 8.
+    /// By edge: the lowest level of its links.
+    pub(super) link_levels: Vec<Level>,
+    /// Set once the cluster is at level 8, unless a link is older.
     pub(super) level_8_since: Option<Since>,
     /// Each edge that has resumed with a current leader, and when that leader received its report.
     pub(super) resumes: Vec<(usize, Micros)>,
@@ -125,6 +127,7 @@ impl Clients {
             denied_since: None,
             was_denied: false,
             may_refuse: profile.limits.pushes_per_s > 0 || profile.waits_when_full,
+            link_levels: (0..profile.edges).map(|edge| profile.oldest_link(edge)).collect(),
             level_8_since: None,
             resumes: Vec::new(),
         }
@@ -180,7 +183,9 @@ impl Clients {
                 self.denied_since = if rules[0].allows { None } else { self.denied_since.or(Some(since)) };
                 self.was_denied |= !rules[0].allows;
             }
-            (CommandBody::Raise { level, .. }, _) if *level >= Level::V0_3 => {
+            (CommandBody::Raise { level, .. }, _)
+                if self.link_levels.iter().chain([level]).all(|it| *it >= Level::V0_3) =>
+            {
                 // Requests that are under way when the level is raised finish as they began.
                 let at = if since.at == 0 { 0 } else { since.at + RAISED_WITHIN };
                 self.level_8_since.get_or_insert(Since { at, ..since });

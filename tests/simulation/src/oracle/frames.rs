@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Epoch, Incarnation, NodeId, TerminalNo,
+    Epoch, Incarnation, Level, NodeId, TerminalNo,
     link::{
         Deliver, EdgeControl, Lane, LeaderControl, LookupReply, Origin, OutboundStage, PublishBody,
         PublishOutcome, Published, SessionReplyBody, SessionRequestBody,
@@ -122,7 +122,7 @@ impl Frames {
     }
 }
 
-pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked {
+pub(super) fn edge_received(frame: &ToEdge, level: Level, coverage: &mut Coverage) -> Checked {
     match frame {
         ToEdge::Deliver(Deliver::Withdraw { .. }) => coverage.reach(Branch::Withdrawal),
         ToEdge::Deliver(Deliver::WithdrawShared(_) | Deliver::WithdrawAssigned(..)) => {
@@ -157,6 +157,9 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
         ToEdge::Frame(FromLeader::Control(LeaderControl::LifeOver(_))) => {
             coverage.reach(Branch::NewIncarnation)
         }
+        // Level 6 has no `LifeOver`.
+        ToEdge::Frame(FromLeader::Control(LeaderControl::Refused { reason, .. }))
+            if level == Level::V0_1 && reason.ends_with("was declared dead") => {}
         // The scripted log loses nothing, so a gap on an open link means that the edge has dropped a command.
         ToEdge::Frame(FromLeader::Control(LeaderControl::Refused { reason, incarnation_over: true })) => {
             return ensure(false, "I9", || format!("the leader refused an edge: {reason}"));

@@ -11,6 +11,7 @@ mod evidence;
 mod frames;
 mod joins;
 mod ledger;
+mod levels;
 mod notices;
 mod people;
 mod phones;
@@ -234,12 +235,14 @@ impl Oracle {
         will: Option<Will>,
     ) {
         self.clients.connecting(now, terminal, edge, issued_at, is_persistent);
-        self.unsent.connecting(self.level, conn, terminal, edge);
+        // The guarantees of a level need an upgraded edge.
+        let level = self.level.min(self.clients.link_levels[edge]);
+        self.unsent.connecting(level, conn, terminal, edge);
         if let Some(will) = will {
             let topic = format!("wills/{}", message::name(terminal));
             let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
             self.ledger.add(message::will_key(conn), sent);
-            self.wills.add(conn, will, is_persistent, self.level);
+            self.wills.add(conn, will, is_persistent, level);
         }
     }
 
@@ -338,9 +341,9 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn edge_received(&mut self, now: Micros, frame: &ToEdge) {
+    pub(crate) fn edge_received(&mut self, now: Micros, edge: usize, frame: &ToEdge) {
         self.frames.note_bound(now, frame);
-        self.check(|it| frames::edge_received(frame, &mut it.coverage));
+        self.check(|it| frames::edge_received(frame, it.clients.link_levels[edge], &mut it.coverage));
     }
 
     pub(crate) fn edge_ended(&mut self, edge: usize) {
@@ -390,7 +393,8 @@ impl Oracle {
 
     /// An edge has announced its exit, so the leader would not wait for it to repeat what is `waiting`.
     pub(crate) fn check_exit(&mut self, edge: usize, waiting: Option<(&str, usize)>) {
-        if let Some((kind, count)) = waiting {
+        // On a link of level 6, the announcement comes when the shutdown begins.
+        if let Some((kind, count)) = waiting.filter(|_| self.clients.link_levels[edge] > Level::V0_1) {
             self.fail(
                 "drain",
                 format!("edge {edge} has announced its exit, but items wait: {kind} ({count})"),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
-use cluster_proto::{DropReason, PushId, Qos, State};
+use cluster_proto::{DropReason, Level, PushId, Qos, State};
 use harness::{packet::Publish, property::Properties as _};
 
 use super::{
@@ -277,8 +277,12 @@ impl Reception<'_> {
         )
     }
 
-    /// No message that is accepted after a revocation or a rule reaches a connection that it excludes.
+    /// No message that is accepted after a revocation or a rule reaches a connection that it excludes. Below
+    /// level 8, a link lets pushes overtake such a lock-out.
     fn check_rights(&self, logged: &Logged) -> Checked {
+        if self.clients.link_levels[self.clients.connections[self.conn].edge] < Level::V0_3 {
+            return Ok(());
+        }
         let is_revoked = self.clients.was_revoked_before(self.conn, logged.accepted());
         self.ensure(!is_revoked, "revocation", || {
             "although its credential was revoked before the push".to_owned()

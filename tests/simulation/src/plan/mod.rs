@@ -44,6 +44,9 @@ const IMPORTS_FROM: u64 = 27_000_000;
 /// From this seed on, the runs that wake people have a fallback per user, and erase a user.
 const USER_FALLBACKS_FROM: u64 = 28_000_000;
 
+/// From this seed on, one in ten has links of an older level.
+const OLDER_LINKS_FROM: u64 = 29_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -127,6 +130,12 @@ impl Plan {
         }
         if has_races {
             races::append(random, &profile, &mut steps);
+        }
+        if seed >= OLDER_LINKS_FROM && matches!(seed % 20, 16 | 18) {
+            profile.add_older_links(random);
+        }
+        if !profile.node_levels.is_empty() {
+            steps.retain(|step| !matches!(step.operation, Operation::BackEnd(BackEndOp::RaiseLevel)));
         }
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }

@@ -7,7 +7,10 @@ use harness::Version;
 use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha12Rng, seq::IndexedRandom as _};
 use serde::{Deserialize, Serialize};
 
-use crate::scheduler::{MS, Micros};
+use crate::{
+    edges::SEEDS,
+    scheduler::{MS, Micros},
+};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Profile {
@@ -48,6 +51,11 @@ pub(crate) struct Profile {
     /// Pushes for people have a fallback per user, and a guest without a device gets some and is erased.
     #[serde(default)]
     pub(crate) has_user_fallbacks: bool,
+    /// By edge and by control node: the highest level that it supports. Empty if all support the newest.
+    #[serde(default)]
+    pub(super) edge_levels: Vec<Level>,
+    #[serde(default)]
+    pub(super) node_levels: Vec<Level>,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
     /// If set, the leader restores a resume item by item, with up to this much time between two steps.
@@ -178,6 +186,8 @@ impl Profile {
             has_copies: false,
             has_imports: false,
             has_user_fallbacks: false,
+            edge_levels: Vec::new(),
+            node_levels: Vec::new(),
             wake_failure_percent: 0,
             resume_step: None,
         }
@@ -232,6 +242,33 @@ impl Profile {
         (self.terminals[0].version, self.terminals[0].is_durable) = (Version::V5, true);
     }
 
+    /// Gives some edges an older level. If the cluster's level need not rise, some control nodes may have that level
+    /// instead, and the edges then change their frames from link to link.
+    pub(super) fn add_older_links(&mut self, random: &mut ChaCha12Rng) {
+        let is_of_leaders = self.level < Level::NEWEST && !self.has_idle_app && random.random_bool(0.5);
+        let (levels, count, older) = match is_of_leaders {
+            true => (&mut self.node_levels, SEEDS, self.level),
+            false => (
+                &mut self.edge_levels,
+                self.edges,
+                one_of(random, &[Level::V0_1, Level::V0_2, Level::V0_3, Level::V0_3]),
+            ),
+        };
+        levels.extend((0..count).map(|_| one_of(random, &[older, Level::NEWEST])));
+        levels[random.random_range(0..count)] = older;
+    }
+
+    /// Returns the lowest level that a link of this edge can have.
+    pub(crate) fn oldest_link(&self, edge: usize) -> Level {
+        (0..SEEDS).map(|node| self.link_level(edge, node)).fold(Level::NEWEST, Level::min)
+    }
+
+    /// Returns the level that an edge and a control node negotiate.
+    pub(crate) fn link_level(&self, edge: usize, node: usize) -> Level {
+        let both = self.edge_levels.get(edge).into_iter().chain(self.node_levels.get(node));
+        both.copied().min().unwrap_or(Level::NEWEST)
+    }
+
     /// Returns the number of terminals that operations use, which is also the index of the reader.
     pub(crate) fn active(&self) -> usize {
         self.terminals.len() - 1
@@ -265,6 +302,11 @@ impl fmt::Display for Profile {
         }
         if self.has_copies {
             writeln!(f, "with a copy for each Subscription Identifier")?;
+        }
+        for (who, levels) in [("edges", &self.edge_levels), ("control nodes", &self.node_levels)] {
+            if !levels.is_empty() {
+                writeln!(f, "the {who} support {levels:?}")?;
+            }
         }
         if let Some(delay) = self.resume_step {
             writeln!(f, "resumes take steps up to {delay} µs apart")?;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_proto::{
     Level, NodeId, PushId,
     command::{AcceptOption, CallBundle},
-    link::{Deliver, EdgeControl, PublishBody, Receipts},
+    link::{EdgeControl, PublishBody, Receipts},
     provenance::SentBy,
     receipts::StreamCursor,
 };
@@ -241,7 +241,8 @@ impl Term {
                 Action::Committed(link, frame) => (link, ToEdge::Frame(FromLeader::Committed(frame))),
                 Action::Deliver(link, frame) => (link, ToEdge::Deliver(frame)),
                 Action::Transient(link, frame, order) => {
-                    (link, ToEdge::Deliver(Deliver::Transient(order, frame)))
+                    links.send_transient(cx, link, frame, order);
+                    continue;
                 }
                 Action::EndDetour(_) => continue,
                 Action::Close(link) => {
@@ -279,7 +280,7 @@ impl Term {
                 self.relays
                     .insert(id, LinkRelay::new(self.leader.routes(), self.tables.clone(), hello.edge, id));
                 let address = Some(([10, 0, 0, link.edge as u8], 7_000).into());
-                machine::Event::Opened(id, Caller { level: Level::NEWEST, address }, hello)
+                machine::Event::Opened(id, Caller { level: links.level(cx, id), address }, hello)
             }
             ToLeader::Control(frame @ EdgeControl::Heartbeat { .. }) => {
                 let confirmed = machine::Event::Confirmed(self.clock.ms(self.confirmed_at(cx.now())));

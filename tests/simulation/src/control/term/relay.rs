@@ -1,22 +1,22 @@
 //! Does for the product's `LinkRelay` what a link's task does in a real node.
 
-use cluster_proto::link::{Deliver, Transient};
+use cluster_proto::{
+    Feature,
+    link::{Order, Transient},
+};
 use control::machine::{self, LinkId};
 
 use super::Term;
-use crate::{
-    context::Context,
-    coverage::Branch,
-    event::{TermEvent, ToEdge},
-    links::Links,
-};
+use crate::{context::Context, coverage::Branch, event::TermEvent, links::Links};
 
 impl Term {
     pub(super) fn relay(&mut self, cx: &mut Context, links: &mut Links, id: LinkId, mut frame: Transient) {
-        let order = frame.take_order().expect("an edge of this version sends the order");
+        let order = match links.level(cx, id).has(Feature::MessageOrder) {
+            true => frame.take_order().expect("an edge sends the order on this link"),
+            false => Order::default(),
+        };
         let relay = self.relays.get_mut(&id).expect("the link began with Hello");
-        let send =
-            |to, frame, order| links.send_down(cx, to, ToEdge::Deliver(Deliver::Transient(order, frame)));
+        let send = |to, frame, order| links.send_transient(cx, to, frame, order);
         let Some(event) = relay.relay([(frame, order)], send).pop() else {
             return self.count_relayed(cx, links, id);
         };
