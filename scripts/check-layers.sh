@@ -39,7 +39,7 @@ free() {
 }
 
 only openraft raft-store
-only rocksdb  raft-store tables
+only rocksdb  raft-store tables load-test
 only object_store backups workspace-features
 only chaos-sys harness
 only wake-mocks wake chaos-tests e2e-tests
@@ -67,10 +67,11 @@ ours chaos-sys
 ours harness     cluster-grpc cluster-proto chaos-sys
 ours recorded    cluster-proto
 ours wake-mocks
+ours bench-report
 ours standard-push cluster-grpc
-ours chaos-tests cluster-grpc cluster-proto harness standard-push wake-mocks
+ours chaos-tests cluster-grpc cluster-proto harness standard-push wake-mocks bench-report
 ours simulation  tables chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
-ours load-test   net fabric-core cluster-grpc cluster-proto carillon-text standard-push
+ours load-test   net fabric-core cluster-grpc cluster-proto carillon-text standard-push bench-report chaos-tests harness tables
 ours fuzz-parsers carillon edge cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free tables      openraft quinn tonic
