@@ -105,7 +105,7 @@ impl ForLevel for SessionReply {
                     service.take_if(|service| service.since() > level);
                 }
             }
-            // The terminal gets its number, and its pushes, on its next connection.
+            // The leader disconnects such a client instead.
             Registered(_) if !level.has(Feature::LiveRegistration) => return None,
             _ => {}
         }

@@ -146,16 +146,23 @@ impl Leader {
         let elsewhere = tables.connected_elsewhere(&nos, edge.node, incarnation);
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !self.roster.is_bound(*no)).collect();
         let has_quiet_hours = tables.has_quiet_hours();
+        let takes_numbers =
+            self.roster.edges.get(edge.node).is_some_and(|it| it.supports(Feature::LiveRegistration));
         let mut to_rewind = TerminalSet::new();
         for (report, is_sure) in reports.into_iter().zip(surely_admitted) {
             let who = match report.no {
                 Some(no) if is_sure && !taken_over.contains(no) => Ok(Who::Numbered(no)),
                 _ => admit(&tables, &self.roster, &report, &taken_over),
             };
+            let is_newly_registered = report.no.is_none()
+                && matches!(who, Ok(Who::Numbered(no)) if no.is_registered())
+                && tables.has(Feature::LiveRegistration);
+            // An older edge learns a number only when it binds, so its client must reconnect.
+            let who = if is_newly_registered && !takes_numbers { Err(UnbindReason::Kicked) } else { who };
             let bound = who.and_then(|who| self.restore_binding(edge.node, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
-                    if report.no.is_none() && no.is_registered() && tables.has(Feature::LiveRegistration) {
+                    if is_newly_registered {
                         let terminal = (report.app, report.terminal.clone());
                         announce_number(&mut self.cx, edge.link, terminal, report.epoch, no);
                     }

@@ -95,11 +95,13 @@ impl Unbinder<'_> {
 
     /// Gives connected clients the numbers that their registration has assigned. If the registration has ended a
     /// client's session together with its temporary number, the client is disconnected instead,
-    /// because it would otherwise wait for messages that no subscription brings any more.
+    /// because it would otherwise wait for messages that no subscription brings any more. So is a client of an older
+    /// edge, which learns a number only when it binds.
     pub(super) fn registered(&mut self, app: AppId, terminals: Vec<NewlyRegistered>) {
         for NewlyRegistered { id, no, former } in terminals {
             let Some((who, binding)) = self.roster.binding_of(app, &id, former) else { continue };
-            if former.is_some() {
+            let edge = self.roster.edges.get(binding.edge);
+            if former.is_some() || edge.is_some_and(|edge| !edge.supports(Feature::LiveRegistration)) {
                 self.send_off(&who, Some(&id), binding, UnbindReason::Kicked);
             } else if let Some(link) = self.roster.edges.link(binding.edge) {
                 // If the edge has no link, its resume does this instead.

@@ -123,3 +123,30 @@ fn a_client_with_a_session_is_disconnected() {
     assert!(announced(&sent).is_empty());
     assert!(online(&mut w).is_empty());
 }
+
+#[test]
+fn a_client_of_an_older_edge_is_disconnected_at_its_registration_or_when_the_edge_resumes() {
+    for loses_link in [false, true] {
+        let (mut w, _) = with_edge();
+        let mut link = w.link_edge_at(2, Level::V0_3);
+        let client = w.connect(link, w.bind("tv-1"));
+        if loses_link {
+            w.event(Event::LinkClosed(link));
+            w.commit_unseen(Command::own(registration(&["tv-1"])));
+            link = LinkId(link.0 + 50);
+            w.hello_at(link, 2, Level::V0_3);
+            w.event(Event::Control(link, EdgeControl::Bindings(vec![client.report(PushId(0), false)])));
+            w.event(Event::Control(link, EdgeControl::ResumeDone));
+        } else {
+            w.register(&["tv-1"]);
+        }
+        let (terminal, epoch, reason) = (client.id, client.bound.epoch, UnbindReason::Kicked);
+        assert!(controls(&w.take(link)).contains(&LeaderControl::Unbind {
+            terminal,
+            app: APP,
+            epoch,
+            reason
+        }));
+        assert!(online(&mut w).is_empty());
+    }
+}
