@@ -4,7 +4,7 @@ use std::{fs, io::Read as _, path::Path};
 
 use cluster_proto::NodeId;
 use flate2::read::GzDecoder;
-use harness::{eventually, site::Site};
+use harness::{eventually, site::Site, wait_for};
 
 use super::personal::start;
 use crate::backup::operator::back_up;
@@ -35,10 +35,12 @@ fn traces(dir: &Path) -> Vec<String> {
 
 /// Returns the log entries and rows of a stopped node that contain the name or the secret, after decompression.
 fn stored(dir: &Path, id: u64) -> Vec<String> {
-    [NAME, SECRET]
-        .iter()
-        .flat_map(|text| raft_store::search_data_dir(dir, NodeId(id), text).unwrap())
-        .collect()
+    // A process that another test is starting shares the lock of the previous search until its `exec`.
+    let search = |text| match raft_store::search_data_dir(dir, NodeId(id), text) {
+        Err(error) if error.to_string().contains("is in use") => None,
+        result => Some(result.unwrap()),
+    };
+    [NAME, SECRET].map(|text| wait_for("the directory is unlocked", || search(text))).concat()
 }
 
 #[test]
