@@ -154,15 +154,22 @@ impl Leader {
                 Some(no) if is_sure && !taken_over.contains(no) => Ok(Who::Numbered(no)),
                 _ => admit(&tables, &self.roster, &report, &taken_over),
             };
-            let is_newly_registered = report.no.is_none()
-                && matches!(who, Ok(Who::Numbered(no)) if no.is_registered())
-                && tables.has(Feature::LiveRegistration);
-            // An older edge learns a number only when it binds, so its client must reconnect.
-            let who = if is_newly_registered && !takes_numbers { Err(UnbindReason::Kicked) } else { who };
             let bound = who.and_then(|who| self.restore_binding(edge.node, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
-                    if is_newly_registered {
+                    if report.no.is_none() && no.is_registered() && tables.has(Feature::LiveRegistration) {
+                        // An older edge learns a number only when it binds, so its client must reconnect.
+                        if !takes_numbers {
+                            let binding = Binding {
+                                app: report.app,
+                                edge: edge.node,
+                                epoch: report.epoch,
+                                live: false,
+                            };
+                            let (who, id) = (Who::Numbered(no), Some(&report.terminal));
+                            self.unbinder().send_off(&who, id, binding, UnbindReason::Kicked);
+                            continue;
+                        }
                         let terminal = (report.app, report.terminal.clone());
                         announce_number(&mut self.cx, edge.link, terminal, report.epoch, no);
                     }

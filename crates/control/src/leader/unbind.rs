@@ -151,7 +151,13 @@ impl Unbinder<'_> {
     }
 
     /// Closes a terminal's connection, and removes its binding without waiting for the edge.
-    fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding, reason: UnbindReason) {
+    pub(super) fn send_off(
+        &mut self,
+        who: &Who,
+        terminal: Option<&TerminalId>,
+        binding: Binding,
+        reason: UnbindReason,
+    ) {
         if let Some(terminal) = terminal {
             self.roster.shut_out(&mut self.cx.out, terminal, binding, reason);
         } else if let Some(link) = self.roster.edges.link(binding.edge) {
