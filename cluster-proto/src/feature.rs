@@ -5,6 +5,14 @@
 
 use crate::Level;
 
+impl Level {
+    /// Returns whether this level has a feature.
+    #[inline]
+    pub const fn has(self, feature: Feature) -> bool {
+        self.number() >= feature.level().number()
+    }
+}
+
 macro_rules! features {
     ($($level:ident { $($(#[$doc:meta])+ $name:ident,)+ })+) => {
         /// A format or behaviour that a cluster or connection has only from some level on.

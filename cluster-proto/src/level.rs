@@ -9,8 +9,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Feature;
-
 /// The API of each released level, as protobuf descriptors without comments and options.
 pub const RELEASED: &[(u32, &[u8])] = include!(concat!(env!("OUT_DIR"), "/released.rs"));
 
@@ -36,12 +34,6 @@ impl Level {
     /// Returns the level with this number, if this program supports it.
     pub fn known(number: u32) -> Option<Self> {
         (Self::V0_1.0..=Self::NEWEST.0).contains(&number).then_some(Self(number))
-    }
-
-    /// Returns whether this level has a feature.
-    #[inline]
-    pub const fn has(self, feature: Feature) -> bool {
-        self.0 >= feature.level().0
     }
 
     /// Returns the level's number.

@@ -22,14 +22,12 @@ use crate::{
     event::{Conn, EdgeEvent, Event, ToEdge, Work},
     links::Links,
     message::edge_id,
-    plan::operation::EdgeFault,
+    plan::{operation::EdgeFault, profile::SEEDS},
     scheduler::{Clock, MS, Micros, SECOND},
     settings,
     sockets::{Socket, Sockets},
 };
 
-/// The number of control nodes.
-pub(crate) const SEEDS: usize = 3;
 /// An edge that is stopped has so long to redirect its terminals, and as long again to drain.
 const STOP_WITHIN_MS: u64 = 2_000;
 /// The kinds of waiting items that change the log.

@@ -7,10 +7,10 @@ use harness::Version;
 use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha12Rng, seq::IndexedRandom as _};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    edges::SEEDS,
-    scheduler::{MS, Micros},
-};
+use crate::scheduler::{MS, Micros};
+
+/// The number of control nodes.
+pub(crate) const SEEDS: usize = 3;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Profile {
