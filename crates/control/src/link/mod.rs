@@ -88,6 +88,7 @@ impl Link {
         actor.opened.send(Opened(self.id, sender, hello.clone())).await?;
         let level = self.caller.level;
         let screen = Arc::new(Screen::new(hello.edge, level));
+        let prepare_reply = translated(level, screened(&screen, Screen::reply));
         let mut tasks = JoinSet::new();
         // Health (8 tasks): serves one inbound connection.
         tasks.spawn(session::read(
@@ -97,11 +98,7 @@ impl Link {
             self.handle.clone(),
             self.reads.clone(),
         ));
-        tasks.spawn(tell(
-            queues.session,
-            session.to_edge,
-            translated(level, screened(&screen, Screen::reply)),
-        ));
+        tasks.spawn(tell(queues.session, session.to_edge, prepare_reply));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
         let (link, relayed) = ((hello.edge, self.id, level), watch::Sender::new(0));
         tasks.spawn(published::read(self.id, publish.from_edge, actor.work.clone(), relayed.subscribe()));
