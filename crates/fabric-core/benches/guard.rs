@@ -150,8 +150,8 @@ fn deliver_qos0() {
 fn guard_deliver_qos0(session: &mut Terminal, message: &Arc<Message>) -> u16 {
     let mut delivered = 0;
     for _ in 0..COUNT {
-        let shown = black_box(&mut *session).show(AT, message, false, Matching::Any, None);
-        delivered += u16::from(matches!(black_box(shown), OfferResult::Deliver(_)));
+        let result = black_box(&mut *session).offer_untracked(AT, message, false, Matching::Any, None);
+        delivered += u16::from(matches!(black_box(result), OfferResult::Deliver(_)));
     }
     delivered
 }

@@ -61,7 +61,7 @@ fn input(u: &mut Unstructured) -> Result<Input> {
         23 => Input::Owed { count: u.int_in_range(0..=80)?, live: u.arbitrary()? },
         24 => Input::Payload { back: u.int_in_range(0..=20)?, gone: u.arbitrary()? },
         25 => Input::Withdraw { back: u.int_in_range(0..=20)? },
-        26 => Input::Show,
+        26 => Input::Untracked,
         27 => Input::Room(*u.choose(&[0, 50, ROOM])?),
         28 => Input::Tick(u.int_in_range(0..=1_000)?),
         29 => Input::LinkLost,
@@ -70,7 +70,7 @@ fn input(u: &mut Unstructured) -> Result<Input> {
         _ => match u.int_in_range(0..=15)? {
             0 => Input::Unbind,
             1 => Input::Lost,
-            _ => Input::Show,
+            _ => Input::Untracked,
         },
     })
 }

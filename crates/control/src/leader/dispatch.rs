@@ -382,8 +382,8 @@ impl Dispatcher<'_> {
     /// have no queue that would keep the order during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
-        let is_shown = || push.shown && self.relay.showing(*app, topic).any(|showing| showing == node);
-        (payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty() || is_shown())
+        let has_best_effort = || push.shown && self.relay.best_effort_edges(*app, topic).any(|edge| edge == node);
+        (payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty() || has_best_effort())
             .then_some(&push.message)
     }
 
@@ -442,7 +442,7 @@ impl Dispatcher<'_> {
         }
         if push.shown {
             let mut audience = None;
-            for node in self.relay.showing(app, topic) {
+            for node in self.relay.best_effort_edges(app, topic) {
                 let audience = audience.get_or_insert_with(|| audience_of(self.cx, push));
                 send_other_audience(self.cx, roster, node, push, audience, parts.entry(node).or_default());
                 if obeys_quiet_hours {

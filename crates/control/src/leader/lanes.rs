@@ -385,7 +385,7 @@ pub(super) fn published(
     await_outcome(cx, &mut dispatch.precedence, publisher, &result);
     // Match the best-effort filters now, as dispatch does: one that was added just before the PUBLISH may have reached
     // the leader after it.
-    let showing = || topic.iter().flat_map(|(app, topic)| relay.showing(*app, topic));
+    let best_effort_edges = || topic.iter().flat_map(|(app, topic)| relay.best_effort_edges(*app, topic));
     match (publisher, &result) {
         (Some(publisher), &Ok(Applied::Relayed { position, is_refused })) => {
             let result = if is_refused { Err(RefuseReason::Quota) } else { Ok(PublishOutcome::Accepted) };
@@ -396,7 +396,7 @@ pub(super) fn published(
             // Once this is answered, the edge may remove a best-effort subscription of the publisher without asking.
             // So the answer must follow the delivery.
             let own = edges.on(link).filter(|(_, edge)| edge.supports(Feature::MessageOrder));
-            if own.is_some_and(|(own, _)| showing().any(|node| node == own)) {
+            if own.is_some_and(|(own, _)| best_effort_edges().any(|node| node == own)) {
                 let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
                 return dispatch.answer_after(push, link, publisher, answer);
             }
@@ -429,7 +429,7 @@ pub(super) fn published(
             Err(reason)
         }
         (Ok(Applied::Done), Some(reason)) => Err(reason),
-        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if showing().next().is_none() => {
+        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if best_effort_edges().next().is_none() => {
             Ok(PublishOutcome::NoSubscribers)
         }
         (Ok(Applied::Reported { known: 0 }), _) => Ok(PublishOutcome::NoSubscribers),

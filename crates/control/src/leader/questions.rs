@@ -79,7 +79,7 @@ impl Leader {
                 let _ = reply.send(roster.edge_infos());
             }
             Question::UnlistedSubscribers(app, topic, reply) => {
-                let _ = reply.send(self.relay.showing(app, &topic).collect());
+                let _ = reply.send(self.relay.best_effort_edges(app, &topic).collect());
             }
             Question::Bridges(reply) => {
                 let _ = reply.send(self.bridges.states());

@@ -29,7 +29,7 @@ pub(super) struct Relay {
     /// The edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
     /// `false` if no edge has a best-effort filter, so that dispatch need not lock `routes` for each push.
-    may_show: bool,
+    may_have_best_effort: bool,
 }
 
 impl Relay {
@@ -67,23 +67,23 @@ impl Relay {
     fn change_filters(&mut self, change: impl FnOnce(&mut EdgeFilters)) {
         let mut routes = self.routes.0.write();
         change(&mut routes.filters);
-        self.may_show = routes.filters.may_have_any(FilterUse::BestEffort);
+        self.may_have_best_effort = routes.filters.may_have_any(FilterUse::BestEffort);
     }
 
     /// Returns the edges that have best-effort subscribers of a topic. Such subscribers are in no audience.
-    pub(super) fn showing(&self, app: AppId, topic: &str) -> impl Iterator<Item = NodeId> {
+    pub(super) fn best_effort_edges(&self, app: AppId, topic: &str) -> impl Iterator<Item = NodeId> {
         self.routes.0.read().filters.matching(app, topic, FilterUse::BestEffort).into_iter()
     }
 
     /// Returns whether an edge for which `is_meant` is true has best-effort subscribers of the message's topic. Parses
     /// the topic only if necessary.
-    pub(super) fn is_shown(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
-        if !self.may_show {
+    pub(super) fn has_best_effort_subscribers(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
+        if !self.may_have_best_effort {
             return false;
         }
         let app = message.app();
         let may_have = self.routes.0.read().filters.may_have(app, FilterUse::BestEffort);
-        may_have && self.showing(app, message.topic()).any(is_meant)
+        may_have && self.best_effort_edges(app, message.topic()).any(is_meant)
     }
 
     /// Notifies each live edge when it must start or stop forwarding QoS 0 messages. It must forward while other edges

@@ -36,7 +36,7 @@ impl Context {
     }
 
     /// Queues a QoS 0 message for a shard, or drops it if that shard is too far behind.
-    pub(super) fn show(&mut self, shard: u16, message: ToShard) {
+    pub(super) fn send_untracked(&mut self, shard: u16, message: ToShard) {
         if !self.ports.push_if_room(shard, message) {
             self.count_dropped("shard-full");
         }

@@ -86,12 +86,12 @@ impl Deliverer<'_> {
             ahead_ms,
         };
         let mut by_shard: Vec<_> = (0..self.cx.ports.len()).map(|_| Vec::new()).collect();
-        let may_show =
+        let has_best_effort =
             (0u16..).zip(&by_shard).any(|(shard, _)| self.cx.shared.interest(shard).has_best_effort());
         for (index, (push, message)) in pushes.iter().enumerate() {
             let DirectPush { target, marked, best_effort, expires_at_ms: expires_in_log, .. } = *push;
             let (head, own) = (clock.edge_head(push.head()), self.bindings.shard_of(target));
-            let places = (best_effort && may_show).then(|| Places::at(message.app(), message.topic()));
+            let places = (best_effort && has_best_effort).then(|| Places::at(message.app(), message.topic()));
             for (shard, parts) in (0u16..).zip(&mut by_shard) {
                 let target = (own == Some(shard)).then_some(target);
                 if target.is_some()

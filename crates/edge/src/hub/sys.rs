@@ -48,7 +48,7 @@ impl Sys {
         for message in apps.into_iter().flat_map(|app| messages(app, &changed, "$SYS/#")) {
             let message = Untracked { message, expires_at_ms: None, order: Order::default() };
             for shard in (0u16..).take(cx.ports.len()) {
-                cx.show(shard, ToShard::Transient(message.clone()));
+                cx.send_untracked(shard, ToShard::Transient(message.clone()));
             }
         }
     }

@@ -99,7 +99,7 @@ impl Transients {
         if link.shared.forwards_transient() {
             self.forward(cx, link, &message);
         }
-        show_everywhere(cx, &message);
+        send_to_shards(cx, &message);
         self.relayed(cx, conn, request, message.order);
     }
 
@@ -119,27 +119,27 @@ pub(super) fn receive(cx: &mut Context, bindings: &Bindings, transient: Transien
     let expires_at_ms = transient.ttl_ms.map(|ttl_ms| cx.now_ms.saturating_add(ttl_ms));
     let message = Untracked { message: Outgoing::new(message), expires_at_ms, order };
     match transient.members {
-        Some(members) => show_members(cx, bindings, &message, &members),
-        None => show_everywhere(cx, &message),
+        Some(members) => send_to_members(cx, bindings, &message, &members),
+        None => send_to_shards(cx, &message),
     }
 }
 
-fn show_everywhere(cx: &mut Context, message: &Untracked) {
+fn send_to_shards(cx: &mut Context, message: &Untracked) {
     let places = Places::of(message.message.message());
     for shard in (0u16..).take(cx.ports.len()) {
         if cx.shared.interest(shard).may_match(places.as_ref()) {
-            cx.show(shard, ToShard::Transient(message.clone()));
+            cx.send_untracked(shard, ToShard::Transient(message.clone()));
         }
     }
 }
 
 /// Passes a message to members of shares. As it has QoS 0, it is not reassigned if a member has disconnected.
-fn show_members(cx: &mut Context, bindings: &Bindings, message: &Untracked, members: &[TerminalNo]) {
+fn send_to_members(cx: &mut Context, bindings: &Bindings, message: &Untracked, members: &[TerminalNo]) {
     for shard in (0u16..).take(cx.ports.len()) {
         let is_there = |no: &TerminalNo| bindings.shard_of(*no) == Some(shard);
         let members: Vec<TerminalNo> = members.iter().copied().filter(is_there).collect();
         if !members.is_empty() {
-            cx.show(shard, ToShard::TransientTo(message.clone(), members));
+            cx.send_untracked(shard, ToShard::TransientTo(message.clone(), members));
         }
     }
 }

@@ -98,7 +98,7 @@ impl<T: Transport> Shard<T> {
                 part.targets |= &**others;
             }
             match &part.message {
-                Some(message) => self.show_best_effort(
+                Some(message) => self.deliver_best_effort(
                     part.head.id(),
                     message.clone(),
                     part.head.expires_at_ms(),
@@ -136,14 +136,14 @@ impl<T: Transport> Shard<T> {
             if next_ids.next() == Some(head.id()) {
                 previous = Some(message.clone());
             }
-            let shown = (best_effort && self.subscriptions.has_best_effort())
+            let best_effort_copy = (best_effort && self.subscriptions.has_best_effort())
                 .then(|| if message.has_metadata() { plain() } else { message.clone() });
             if let Some(slot) = slot {
                 let queued = Queued { marked, ..Queued::new(head, Some(message)) };
                 self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
             }
-            if let Some(message) = shown {
-                self.show_best_effort(
+            if let Some(message) = best_effort_copy {
+                self.deliver_best_effort(
                     head.id(),
                     message,
                     head.expires_at_ms(),
@@ -266,7 +266,7 @@ impl<T: Transport> Shard<T> {
         }
         if let (Some(expires_at_ms), Some(message)) = (waiting.best_effort, message) {
             let is_target = |no: TerminalNo| waiting.targets.contains(no);
-            self.show_best_effort(push, message, expires_at_ms, is_target, waiting.muted.as_deref());
+            self.deliver_best_effort(push, message, expires_at_ms, is_target, waiting.muted.as_deref());
         }
     }
 }

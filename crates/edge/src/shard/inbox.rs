@@ -44,7 +44,7 @@ impl<T: Transport> Shard<T> {
             self.deliver_series();
         }
         if !matches!(message, ToShard::Transient(..)) {
-            self.show_burst();
+            self.deliver_burst();
         }
         match message {
             ToShard::Deliver(link, delivery) => self.deliver(link, delivery),
@@ -57,7 +57,7 @@ impl<T: Transport> Shard<T> {
             ToShard::Recalled(recall, targets) => self.recalled(recall, &targets),
             ToShard::Transient(message) => self.gather(Transient::from_elsewhere(message)),
             ToShard::TransientTo(message, members) => {
-                self.show_members(Transient::from_elsewhere(message), &members)
+                self.deliver_to_members(Transient::from_elsewhere(message), &members)
             }
             ToShard::Relayed(conn, request, order) => self.relayed(conn, request, order),
             ToShard::Bound(conn, result) => self.bound(conn, result),
@@ -214,7 +214,7 @@ impl<T: Transport> Shard<T> {
         self.with_session(conn.slot, |session, at, out| {
             session.handle_retained_after(at, request, after, page, out)
         });
-        self.show_queued_without_lease(conn.slot);
+        self.deliver_queued_without_lease(conn.slot);
     }
 
     fn relayed(&mut self, conn: ConnId, request: RequestNo, order: Order) {
@@ -235,11 +235,11 @@ impl<T: Transport> Shard<T> {
                     session.handle_published(at, request, result, out)
                 });
                 // Handling the packets that waited may have added QoS 0 messages to the burst.
-                self.show_burst();
+                self.deliver_burst();
             }
             if self.connection(conn.slot, conn.serial).is_some() {
                 self.read_on(conn.slot);
-                self.show_burst();
+                self.deliver_burst();
             }
         }
     }
@@ -303,7 +303,7 @@ impl<T: Transport> Shard<T> {
             session.link_lost();
             // QoS 0 messages no longer wait for retained ones.
             if session.has_waiting() {
-                self.show_queued_without_lease(slot);
+                self.deliver_queued_without_lease(slot);
             }
         }
     }

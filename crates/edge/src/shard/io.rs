@@ -176,7 +176,7 @@ impl<T: Transport> Shard<T> {
                 }
                 if is_answered {
                     // The response must follow the QoS 0 messages that were published before this packet.
-                    self.show_burst();
+                    self.deliver_burst();
                     self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
                 } else {
                     self.take_unanswered(slot, packet);
@@ -196,7 +196,7 @@ impl<T: Transport> Shard<T> {
                 if self.is_traced {
                     self.trace_malformed(slot, &malformed);
                 }
-                self.show_burst();
+                self.deliver_burst();
                 self.with_session(slot, |session, _, out| session.handle_malformed(malformed, out));
                 false
             }
@@ -206,7 +206,7 @@ impl<T: Transport> Shard<T> {
     /// Passes consecutive PUBACK packets to their session together.
     #[inline(never)]
     fn take_pubacks(&mut self, slot: u32, buffer: &mut BytesMut) {
-        self.show_burst();
+        self.deliver_burst();
         let mut count = 0;
         let acks = codec::short_pubacks(buffer).inspect(|_| count += 1);
         self.with_session(slot, |session, at, out| session.handle_pubacks(at, acks, out));
@@ -277,7 +277,7 @@ impl<T: Transport> Shard<T> {
 
     /// Ends a batch of work, and writes each socket that has new output.
     pub(super) fn finish(&mut self) {
-        self.show_last_burst();
+        self.deliver_last_burst();
         for _ in 0..ROUNDS_MAX {
             if self.dirty.is_empty() {
                 break;
@@ -362,7 +362,7 @@ impl<T: Transport> Shard<T> {
         }
         if connection.session.has_waiting() {
             self.with_session(slot, |session, at, out| session.handle_writable(at, out));
-            self.show_queued_without_lease(slot);
+            self.deliver_queued_without_lease(slot);
         }
     }
 

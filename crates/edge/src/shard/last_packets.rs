@@ -23,7 +23,7 @@ impl<T: Transport> Shard<T> {
         self.connections[slot as usize].last_reads.get_or_insert(0);
         self.with_session(slot, |session, at, out| session.hurry(at, out));
         self.read_on(slot);
-        self.show_burst();
+        self.deliver_burst();
     }
 
     /// Closes a connection whose terminal has connected again. The packets that have already arrived are handled first,
@@ -55,7 +55,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn close_taken_over(&mut self, slot: u32, serial: u64) {
-        self.show_burst();
+        self.deliver_burst();
         if self.connection(slot, serial).is_some() {
             let cause = CloseCause::Unbound(UnbindReason::TakenOver);
             self.with_session(slot, |session, _, out| session.close(cause, out));

@@ -131,7 +131,7 @@ impl<T: Transport> Shard<T> {
 
     /// Traces the delivery of a QoS 0 message.
     #[cold]
-    pub(super) fn trace_shown(&self, slot: u32, delivery: &Delivery<&Outgoing>) {
+    pub(super) fn trace_untracked(&self, slot: u32, delivery: &Delivery<&Outgoing>) {
         if let Some(about) = self.about(slot) {
             self.shared.live_traces.tell(about, "written", || written(delivery));
         }

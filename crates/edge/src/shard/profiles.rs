@@ -23,8 +23,8 @@ impl<T: Transport> Shard<T> {
         }
         self.with_session(conn.slot, |session, at, out| session.handle_published(at, request, result, out));
         // Handling the packets that waited may have added QoS 0 messages to the burst.
-        self.show_burst();
+        self.deliver_burst();
         self.read_on(conn.slot);
-        self.show_burst();
+        self.deliver_burst();
     }
 }

@@ -44,9 +44,9 @@ impl<T: Transport> Shard<T> {
                 session.handle_published(at, request, result, out)
             });
             // Handling the packets that waited may have added QoS 0 messages to the burst.
-            self.show_burst();
+            self.deliver_burst();
             self.read_on(conn.slot);
-            self.show_burst();
+            self.deliver_burst();
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
 impl<T: Transport> Shard<T> {
     /// Delivers a push to the best-effort subscribers, which are not in its audience because only this edge knows them.
     /// Skips the targets, which get the push with status even if the subscription that selected them has since ended.
-    pub(super) fn show_best_effort(
+    pub(super) fn deliver_best_effort(
         &mut self,
         push: PushId,
         message: Outgoing,
@@ -23,8 +23,8 @@ impl<T: Transport> Shard<T> {
     ) {
         let expires_at_ms = Some(expires_at_ms);
         let order = Order::behind(push);
-        let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
-        let slots = self.subscriptions.matching(shown.place(), Matching::BestEffort);
+        let transient = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
+        let slots = self.subscriptions.matching(transient.place(), Matching::BestEffort);
         for &slot in &slots {
             let Some(session) = self.connections.get(slot as usize).map(|it| &it.session) else { continue };
             let no = session.no();
@@ -34,7 +34,7 @@ impl<T: Transport> Shard<T> {
             if muted.zip(no).is_some_and(|(muted, no)| muted.contains(no)) {
                 self.counters.dropped_quiet.increment(1);
             } else {
-                self.show(slot, std::slice::from_ref(&shown), Matching::BestEffort);
+                self.deliver_untracked(slot, std::slice::from_ref(&transient), Matching::BestEffort);
             }
         }
         self.subscriptions.reuse(slots);
@@ -44,42 +44,42 @@ impl<T: Transport> Shard<T> {
     /// subscriber of this shard. This needs neither a leader nor a lease.
     pub(super) fn gather(&mut self, message: Transient) {
         if !self.burst.takes(&message) {
-            self.show_burst();
+            self.deliver_burst();
         }
         self.burst.push(message);
     }
 
     /// Delivers the burst without writing to the sockets, because more output may follow in this batch.
-    pub(super) fn show_burst(&mut self) {
-        self.show_burst_and(|_, _| {});
+    pub(super) fn deliver_burst(&mut self) {
+        self.deliver_burst_and(|_, _| {});
     }
 
     /// Delivers the burst at the end of a batch. Each subscriber's socket is written immediately, while the bytes are
     /// in the processor's cache, so the next subscriber can reuse the buffer.
-    pub(super) fn show_last_burst(&mut self) {
-        self.show_burst_and(Self::write);
+    pub(super) fn deliver_last_burst(&mut self) {
+        self.deliver_burst_and(Self::write);
     }
 
-    fn show_burst_and(&mut self, then: impl FnMut(&mut Self, u32)) {
+    fn deliver_burst_and(&mut self, then: impl FnMut(&mut Self, u32)) {
         if self.burst.messages().is_empty() {
             return;
         }
         let mut burst = std::mem::take(&mut self.burst);
         if self.subscriptions.has_pending() {
-            self.show_to_pending(burst.messages());
+            self.queue_for_pending(burst.messages());
         }
-        self.show_all(burst.messages(), then);
+        self.deliver_to_subscribers(burst.messages(), then);
         burst.clear();
         debug_assert!(self.burst.messages().is_empty(), "being shown something makes no session publish");
         self.burst = burst;
     }
 
     /// Delivers messages on one topic once to each matching subscriber, and calls `then` after each subscriber.
-    fn show_all(&mut self, messages: &[Transient], mut then: impl FnMut(&mut Self, u32)) {
+    fn deliver_to_subscribers(&mut self, messages: &[Transient], mut then: impl FnMut(&mut Self, u32)) {
         let Some(first) = messages.first() else { return };
         let slots = self.subscriptions.matching(first.place(), Matching::Any);
         for &slot in &slots {
-            self.show(slot, messages, Matching::Any);
+            self.deliver_untracked(slot, messages, Matching::Any);
             then(self, slot);
         }
         self.subscriptions.reuse(slots);
@@ -87,46 +87,46 @@ impl<T: Transport> Shard<T> {
 
     /// Queues messages on one topic for the subscriptions that are being committed. Only a message with a log position
     /// can be known to follow the commit, so the others are skipped.
-    fn show_to_pending(&mut self, messages: &[Transient]) {
+    fn queue_for_pending(&mut self, messages: &[Transient]) {
         for message in messages.iter().filter(|message| message.untracked.order.is_set()) {
             let slots = self.subscriptions.matching(message.place(), Matching::Pending);
-            slots.iter().for_each(|slot| self.show_later(*slot, message, Matching::Pending));
+            slots.iter().for_each(|slot| self.queue_untracked(*slot, message, Matching::Pending));
             self.subscriptions.reuse(slots);
         }
     }
 
     /// Delivers a message to these members of shared subscriptions.
-    pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
+    pub(super) fn deliver_to_members(&mut self, message: Transient, members: &[TerminalNo]) {
         let message = [message];
         for no in members {
             if let Some(slot) = self.linked.slot_of(*no) {
-                self.show(slot, &message, Matching::Shared);
+                self.deliver_untracked(slot, &message, Matching::Shared);
             }
         }
     }
 
-    fn show(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
+    fn deliver_untracked(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
         let mut dropped = 0;
         for transient in messages {
             let Transient { untracked: Untracked { message, expires_at_ms, order }, publisher } = transient;
             let own = *publisher == Some(slot);
-            let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
+            let at = Moment { ms: self.now_ms, room: self.room_for_untracked(slot) };
             let Some(connection) = self.connections.get_mut(slot as usize) else { break };
             if order.is_set() && connection.session.holds_back(at, message.message(), order.after) {
-                self.show_later(slot, transient, matching);
+                self.queue_untracked(slot, transient, matching);
                 continue;
             }
-            match connection.session.show(at, message, own, matching, *expires_at_ms) {
+            match connection.session.offer_untracked(at, message, own, matching, *expires_at_ms) {
                 OfferResult::Deliver(delivery) => {
                     if self.is_traced {
-                        self.trace_shown(slot, &delivery);
+                        self.trace_untracked(slot, &delivery);
                     }
                     self.put_delivery(slot, &delivery);
                     self.mark_dirty(slot);
                 }
                 OfferResult::Dropped => dropped += 1,
                 OfferResult::NotWanted => {}
-                OfferResult::Later => self.show_later(slot, transient, matching),
+                OfferResult::Later => self.queue_untracked(slot, transient, matching),
             }
         }
         if dropped > 0 {
@@ -134,17 +134,17 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    fn show_later(&mut self, slot: u32, Transient { untracked, publisher }: &Transient, matching: Matching) {
+    fn queue_untracked(&mut self, slot: u32, Transient { untracked, publisher }: &Transient, matching: Matching) {
         let Untracked { message, expires_at_ms, order } = untracked;
         let own = *publisher == Some(slot);
         self.with_session(slot, |session, at, out| {
-            session.show_later(at, message, (own, matching), (*order, *expires_at_ms), out);
+            session.queue_untracked(at, message, (own, matching), (*order, *expires_at_ms), out);
         });
-        self.show_queued_without_lease(slot);
+        self.deliver_queued_without_lease(slot);
     }
 
     /// Writes queued QoS 0 messages while [`Shard::moment`] gives the session no room for lack of a lease.
-    pub(super) fn show_queued_without_lease(&mut self, slot: u32) {
+    pub(super) fn deliver_queued_without_lease(&mut self, slot: u32) {
         if !self.may_write_pushes() {
             let room = self.room_below(TRANSIENT_ROOM, slot);
             self.with_session(slot, |session, at, out| {
@@ -162,7 +162,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    fn room_to_show(&mut self, slot: u32) -> usize {
+    fn room_for_untracked(&mut self, slot: u32) -> usize {
         match self.room_below(TRANSIENT_ROOM, slot) {
             // One batch can exceed the room even if the terminal keeps up, so write before dropping anything.
             0 => {

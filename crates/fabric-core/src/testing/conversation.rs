@@ -39,7 +39,7 @@ pub enum Input {
     Withdraw {
         back: u8,
     },
-    Show,
+    Untracked,
     Room(usize),
     Tick(u64),
     LinkLost,
@@ -161,7 +161,7 @@ impl World {
                 self.withdrawn.insert(push);
                 self.terminal.answer(|session, at, out| session.withdraw(at, push, None, out))
             }
-            Input::Show => return self.show(),
+            Input::Untracked => return self.offer_untracked(),
             Input::Room(room) => {
                 self.terminal.room = room;
                 self.terminal.answer(|session, at, out| session.handle_writable(at, out))
@@ -201,10 +201,10 @@ impl World {
         out
     }
 
-    fn show(&mut self) {
+    fn offer_untracked(&mut self) {
         let news = message(Qos::AtMostOnce);
-        let shown = self.terminal.session.show(self.terminal.at(), &news, false, Matching::Any, None);
-        assert!(!self.closed || shown == OfferResult::NotWanted);
+        let result = self.terminal.session.offer_untracked(self.terminal.at(), &news, false, Matching::Any, None);
+        assert!(!self.closed || result == OfferResult::NotWanted);
     }
 
     /// Forgets the pull and the requests for retained messages, which the session repeats on a new link.

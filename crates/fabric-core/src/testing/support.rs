@@ -397,7 +397,7 @@ pub fn deliveries(out: &[Out]) -> Vec<&Delivery<Arc<Message>>> {
 }
 
 /// Returns the delivery of an offered message without status, and panics if there is none.
-pub fn shown(shown: OfferResult<'_, Arc<Message>>) -> Delivery<&Arc<Message>> {
+pub fn expect_delivery(shown: OfferResult<'_, Arc<Message>>) -> Delivery<&Arc<Message>> {
     let OfferResult::Deliver(delivery) = shown else { panic!("it is not written: {shown:?}") };
     delivery
 }

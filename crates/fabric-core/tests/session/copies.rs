@@ -166,15 +166,15 @@ fn no_message_without_status_overtakes_the_copies_of_an_earlier_one() {
     let mut terminal = live(connect(V5), passing(&[(1, QOS0), (2, QOS0)]));
     terminal.room = 1;
     let (both, one) = (message(QOS0), message_on("news/old", QOS0));
-    assert_eq!(terminal.session.show(terminal.at(), &both, false, Matching::Any, None), OfferResult::Later);
+    assert_eq!(terminal.session.offer_untracked(terminal.at(), &both, false, Matching::Any, None), OfferResult::Later);
     let out = terminal.answer(|session, at, out| {
-        session.show_later(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
+        session.queue_untracked(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
     });
     assert_eq!(copies(&out), [(2, QOS0, 0)]);
-    assert_eq!(terminal.session.show(terminal.at(), &one, false, Matching::Any, None), OfferResult::Later);
+    assert_eq!(terminal.session.offer_untracked(terminal.at(), &one, false, Matching::Any, None), OfferResult::Later);
     let out = terminal.writable();
     assert_eq!((copies(&out), outcomes(&out)), (vec![(1, QOS0, 0)], vec![]));
-    shown(terminal.session.show(terminal.at(), &one, false, Matching::Any, None));
+    expect_delivery(terminal.session.offer_untracked(terminal.at(), &one, false, Matching::Any, None));
 }
 
 #[test]
@@ -183,14 +183,14 @@ fn without_a_lease_the_copies_of_a_qos_0_message_are_written_but_no_push() {
     terminal.room = 0;
     let (both, one) = (message(QOS0), message_on("news/old", QOS0));
     let out = terminal.answer(|session, at, out| {
-        session.show_later(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
+        session.queue_untracked(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
     });
     assert!(copies(&out).is_empty());
     assert!(copies(&terminal.queue(queued(1, message(QOS0)))).is_empty());
     terminal.room = 1_000;
     let out = terminal.answer(|session, at, out| session.handle_writable_without_lease(at, out));
     assert_eq!((copies(&out), outcomes(&out)), (vec![(2, QOS0, 0), (1, QOS0, 0)], vec![]));
-    shown(terminal.session.show(terminal.at(), &one, false, Matching::Any, None));
+    expect_delivery(terminal.session.offer_untracked(terminal.at(), &one, false, Matching::Any, None));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn without_a_lease_a_qos_0_message_waits_only_for_the_pushes_that_it_follows() {
         terminal.push(2);
         let (both, order) = (message(QOS0), Order::behind(PushId(after)));
         terminal.answer(|session, at, out| {
-            session.show_later(at, &both, (false, Matching::Any), (order, None), out)
+            session.queue_untracked(at, &both, (false, Matching::Any), (order, None), out)
         });
         terminal.room = 1_000;
         let out = terminal.answer(|session, at, out| session.handle_writable_without_lease(at, out));
@@ -220,7 +220,7 @@ fn a_qos_0_message_that_waits_for_a_retained_one_passes_no_push() {
     let Some(&Action::Retained { request: asked, .. }) = out.last() else { panic!("{out:?}") };
     let (other, order) = (message_on("other", QOS0), Order::behind(PushId(1)));
     terminal.answer(|session, at, out| {
-        session.show_later(at, &other, (false, Matching::Any), (order, None), out)
+        session.queue_untracked(at, &other, (false, Matching::Any), (order, None), out)
     });
     let kept = RetainedPublish { id: PushId::retained(1), message: Arc::clone(&other), expires_at_ms: None };
     let mut out =

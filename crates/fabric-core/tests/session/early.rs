@@ -34,7 +34,7 @@ fn committed(has_best_effort: bool, matching: Matching, meanwhile: fn(&mut Termi
         let (message, after) = (message_on(&format!("news/{position}"), QOS0), PushId(position));
         assert!(terminal.session.holds_back(terminal.at(), &message, after));
         let out = terminal.answer(|session, at, out| {
-            session.show_later(at, &message, (false, matching), (Order::behind(after), None), out)
+            session.queue_untracked(at, &message, (false, matching), (Order::behind(after), None), out)
         });
         assert_eq!(out, []);
     }
@@ -93,7 +93,7 @@ fn a_retained_value_finds_room_after_other_qos_0_messages_have_filled_the_queue(
             Message { retain, payload: vec![0; 600_000].into(), ..(*message_on("news/a", QOS0)).clone() };
         let (message, order) = (Arc::new(message), Order::behind(PushId(5)));
         let out = terminal.answer(|session, at, out| {
-            session.show_later(at, &message, (false, Matching::Pending), (order, None), out)
+            session.queue_untracked(at, &message, (false, Matching::Pending), (order, None), out)
         });
         out == [Action::Dropped(1)]
     };
@@ -111,7 +111,7 @@ fn a_message_that_waits_for_a_pull_after_the_answer_is_not_overtaken_by_the_next
         let (message, order) = (message_on(topic, QOS0), Order { position: PushId(50), after: PushId(0) });
         assert!(terminal.session.holds_back(terminal.at(), &message, order.after));
         terminal.answer(|session, at, out| {
-            session.show_later(at, &message, (false, matching), (order, None), out)
+            session.queue_untracked(at, &message, (false, matching), (order, None), out)
         });
     }
     let changed = Changed { after: PushId(5), ..changed() };

@@ -142,7 +142,7 @@ fn an_imported_subscription_passes_no_false_notice_to_a_terminal_that_asked() {
     for (connect, is_written) in [(asking(256), false), (connect(V5), true)] {
         let subscriptions = vec![replicated(&message.topic, QOS0)];
         let mut terminal = Terminal::live_with(connect, Bound { subscriptions, ..bound() });
-        let result = terminal.session.show(terminal.at(), &message, false, Matching::Any, None);
+        let result = terminal.session.offer_untracked(terminal.at(), &message, false, Matching::Any, None);
         assert_eq!(matches!(result, OfferResult::Deliver(_)), is_written);
     }
 }

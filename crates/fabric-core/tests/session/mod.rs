@@ -19,9 +19,9 @@ mod resume;
 mod retained;
 mod rewind;
 mod shared;
-mod show;
 mod skipped;
 mod subscribe;
+mod untracked;
 mod will;
 
 use fabric_core::testing::support;

@@ -82,13 +82,13 @@ fn input() -> impl Strategy<Value = Input> {
         10 => (0..80u8, any::<bool>()).prop_map(|(count, live)| Input::Owed { count, live }),
         5 => (0..20u8, any::<bool>()).prop_map(|(back, gone)| Input::Payload { back, gone }),
         5 => (0..20u8).prop_map(|back| Input::Withdraw { back }),
-        3 => Just(Input::Show),
+        3 => Just(Input::Untracked),
         10 => prop_oneof![Just(0), Just(50), Just(ROOM)].prop_map(Input::Room),
         5 => (0..1_000u64).prop_map(Input::Tick),
         1 => Just(Input::LinkLost),
         2 => Just(Input::LinkReady),
-        1 => prop::bool::weighted(0.1).prop_map(|unbind| if unbind { Input::Unbind } else { Input::Show }),
-        1 => prop::bool::weighted(0.1).prop_map(|lost| if lost { Input::Lost } else { Input::Show }),
+        1 => prop::bool::weighted(0.1).prop_map(|unbind| if unbind { Input::Unbind } else { Input::Untracked }),
+        1 => prop::bool::weighted(0.1).prop_map(|lost| if lost { Input::Lost } else { Input::Untracked }),
     ]
 }
 

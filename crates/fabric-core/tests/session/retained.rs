@@ -241,11 +241,11 @@ fn live(terminal: &mut Terminal, id: u64, topic: &str) -> Vec<Out> {
     terminal.queue(queued(id, message_on(topic, QOS1)))
 }
 
-fn show(terminal: &mut Terminal, message: &Arc<Message>) -> Vec<Out> {
+fn queue_untracked(terminal: &mut Terminal, message: &Arc<Message>) -> Vec<Out> {
     assert!(terminal.session.holds_back(terminal.at(), message, PushId(0)));
     let order = Order { position: PushId(1), after: PushId(0) };
     terminal.answer(|session, at, out| {
-        session.show_later(at, message, (false, Matching::Any), (order, None), out)
+        session.queue_untracked(at, message, (false, Matching::Any), (order, None), out)
     })
 }
 
@@ -344,8 +344,8 @@ fn resumed(rest: Vec<RetainedRest>) -> (Terminal, Vec<Out>) {
 /// later connection gets, waits for room or for the page after `next`.
 fn passed_by_the_position(next: Option<&str>) -> Terminal {
     let (mut terminal, request) = fetching(Terminal::live(V5), QOS1);
-    show(&mut terminal, &message_on("news/c", QOS0));
-    show(&mut terminal, &kept("news/a", QOS0).message);
+    queue_untracked(&mut terminal, &message_on("news/c", QOS0));
+    queue_untracked(&mut terminal, &kept("news/a", QOS0).message);
     terminal.room = 1;
     let messages = vec![kept("news/a", QOS0), kept("news/b", QOS0)];
     let out = page(&mut terminal, request, Ok((messages, next.map(str::to_owned))));
@@ -438,7 +438,7 @@ fn a_page_passes_a_postponed_large_push_except_for_the_copy_of_its_value() {
 #[test]
 fn qos_0_waits_for_the_retained_message_only_while_there_is_a_leader() {
     let (mut terminal, _) = fetching(Terminal::passing(V5), QOS0);
-    assert_eq!(show(&mut terminal, &message_on("news/a", QOS0)), []);
+    assert_eq!(queue_untracked(&mut terminal, &message_on("news/a", QOS0)), []);
     terminal.session.link_lost();
     let out = terminal.answer(|session, at, out| session.handle_writable_without_lease(at, out));
     assert_eq!(written(&out), [("news/a", false)]);
@@ -448,10 +448,10 @@ fn qos_0_waits_for_the_retained_message_only_while_there_is_a_leader() {
 fn a_qos_0_message_without_a_position_waits_for_the_retained_message_too() {
     let (mut terminal, request) = fetching(Terminal::passing(V5), QOS0);
     let message = message_on("news/a", QOS0);
-    let shown = terminal.session.show(terminal.at(), &message, false, Matching::Any, None);
-    assert!(matches!(shown, OfferResult::Later));
+    let result = terminal.session.offer_untracked(terminal.at(), &message, false, Matching::Any, None);
+    assert!(matches!(result, OfferResult::Later));
     terminal.answer(|session, at, out| {
-        session.show_later(at, &message, (false, Matching::Any), (Order::default(), None), out)
+        session.queue_untracked(at, &message, (false, Matching::Any), (Order::default(), None), out)
     });
     let out = page(&mut terminal, request, Ok((vec![kept("news/a", QOS0)], None)));
     assert_eq!(written(&out), [("news/a", true), ("news/a", false)]);
@@ -462,7 +462,7 @@ fn live_messages_that_fill_the_queue_are_written_instead_of_lost() {
     let (mut terminal, _) = fetching(Terminal::passing(V5), QOS0);
     let message =
         Arc::new(Message { payload: vec![0; 10_000].into(), ..(*message_on("news/a", QOS0)).clone() });
-    let out: Vec<_> = (0..200).flat_map(|_| show(&mut terminal, &message)).collect();
+    let out: Vec<_> = (0..200).flat_map(|_| queue_untracked(&mut terminal, &message)).collect();
     assert!(deliveries(&out).len() > 100 && !out.contains(&Action::Dropped(1)));
 
     let (mut terminal, _) = fetching(Terminal::passing(V5), QOS1);

@@ -108,7 +108,7 @@ impl Dispatcher<'_> {
     ) -> bool {
         let needs_mute = hours.is_some()
             && heads[0].best_effort
-            && self.relay.is_shown(message, |_| true)
+            && self.relay.has_best_effort_subscribers(message, |_| true)
             && self.waits_for_quiet_hours(&heads[0], message);
         // A bundle repeats the message for each head.
         let is_large = heads.len() > 1 && heads.len() * message.as_bytes().len() > BUNDLE_BYTES;
@@ -158,10 +158,10 @@ impl Dispatcher<'_> {
         let binding = roster.presence().numbered(push.target).filter(|binding| binding.live || push.urgent);
         let node = binding.map(|binding| binding.edge);
         let is_share = self.flight.shares.numbers().contains(push.target);
-        let is_shown_elsewhere =
-            push.best_effort && self.relay.is_shown(message, |edge| is_share || Some(edge) != node);
+        let has_best_effort_elsewhere =
+            push.best_effort && self.relay.has_best_effort_subscribers(message, |edge| is_share || Some(edge) != node);
         let may_be_traced = spans::are_on() && !message.fields().user_properties.is_empty();
-        if is_shown_elsewhere || may_be_traced {
+        if has_best_effort_elsewhere || may_be_traced {
             return None;
         }
         if is_share {

@@ -114,11 +114,11 @@ pub(in crate::leader) fn published(
             }
         };
         dispatch.precedence.answered(publisher, push);
-        if relay.is_shown(message, |node| Some(node) == own) {
+        if relay.has_best_effort_subscribers(message, |node| Some(node) == own) {
             results.deferred |= 1 << index;
             // A repeated QoS 2 message has the id of an earlier push.
             deferred_upto = deferred_upto.max(Some(push));
-        } else if has_no_audience && !relay.is_shown(message, |_| true) {
+        } else if has_no_audience && !relay.has_best_effort_subscribers(message, |_| true) {
             results.set(index, Ok(PublishOutcome::NoSubscribers));
         }
     }

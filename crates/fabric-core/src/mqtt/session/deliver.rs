@@ -182,7 +182,7 @@ impl<M: MessageHandle> Session<M> {
 
     /// Delivers a message without status, once and with QoS 0. The caller's index must have found a matching
     /// subscription. `own` means that this terminal published the message.
-    pub fn show<'a>(
+    pub fn offer_untracked<'a>(
         &mut self,
         at: Moment,
         message: &'a M,
@@ -222,8 +222,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Returns whether a message without status that follows the push `after` needs [`Self::show_later`]. A retained
-    /// one waits for room, because it may be the last value of its topic.
+    /// Returns whether a message without status that follows the push `after` needs [`Self::queue_untracked`]. A
+    /// retained one waits for room, because it may be the last value of its topic.
     pub fn holds_back(&self, at: Moment, message: &Message, after: PushId) -> bool {
         self.live().is_some_and(|live| {
             (message.retain && at.room == 0)
@@ -233,8 +233,9 @@ impl<M: MessageHandle> Session<M> {
         })
     }
 
-    /// Like [`Self::show`], but queues the message behind the pushes that it follows, or emits [`Action::Dropped`].
-    pub fn show_later(
+    /// Like [`Self::offer_untracked`], but queues the message behind the pushes that it follows, or emits
+    /// [`Action::Dropped`].
+    pub fn queue_untracked(
         &mut self,
         at: Moment,
         message: &M,

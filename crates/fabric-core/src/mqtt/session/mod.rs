@@ -126,7 +126,7 @@ pub enum OfferResult<'a, M> {
     Dropped,
     /// No subscription wants the message, because of No Local or because the subscription was just removed.
     NotWanted,
-    /// The message has to wait: pass it to [`Session::show_later`].
+    /// The message has to wait: pass it to [`Session::queue_untracked`].
     Later,
 }
 
@@ -140,8 +140,8 @@ pub enum OfferResult<'a, M> {
 ///       ▼                       ▼                       ▼                ▼
 ///     Closed ◄──────────────────┴───────────────────────┴────────────────┘
 /// ```
-/// - *Inputs* are the `handle_*` methods, `withdraw`, `show`, `link_*` and `close`. After `Closed` all of them do
-///   nothing.
+/// - *Inputs* are the `handle_*` methods, `withdraw`, `offer_untracked`, `link_*` and `close`. After `Closed` all of
+///   them do nothing.
 /// - *Outputs* are pushed to `out`, and must be performed in order. [`Action::Close`] is the last.
 /// - *Back-pressure*: read packets only while [`Session::may_read`]; deliveries respect [`Moment::room`], and while
 ///   [`Session::has_waiting`] the caller calls [`Session::handle_writable`] when there is room again.
