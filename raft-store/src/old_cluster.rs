@@ -27,7 +27,7 @@ pub(crate) fn introduce(tables: &Tables, transport: &dyn Transport) {
     if tables.restoration().is_some() {
         transport.spare_older_releases();
     }
-    tables.lineage().into_iter().for_each(|cluster| transport.speak_for(cluster));
+    tables.lineage().into_iter().for_each(|cluster| transport.set_lineage(cluster));
 }
 
 /// What a probe found at the addresses of old voters.

@@ -20,7 +20,7 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait Transport: Send + Sync + fmt::Debug + 'static {
     /// Announces this cluster id on every new connection, so that nodes with another cluster's data refuse the
     /// connection.
-    fn speak_for(&self, cluster: Lineage);
+    fn set_lineage(&self, cluster: Lineage);
 
     /// From now on, no connection makes a node of an earlier cluster fence itself, whatever its release. Nodes below
     /// [`Level::V0_3`] then refuse all calls, so use this only for a cluster that has no such members.

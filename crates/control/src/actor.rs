@@ -79,7 +79,7 @@ const SLOW: Duration = Duration::from_millis(750);
 /// After this long without a probe, the throttle of the warning about a slow quorum is reset.
 const SLOW_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// How often the age of the quorum's last response is checked.
-const LOOK_AT_MAJORITY_EVERY: Duration = Duration::from_millis(250);
+const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A new link, on which an edge has sent `Hello`.
 #[derive(Debug)]
@@ -145,8 +145,8 @@ pub(crate) struct Actor {
     /// The start time, on a clock that counts during suspend so that a quorum's confirmation ages then too.
     started_ms: u64,
     /// When the heartbeat queue was last drained.
-    looked: Instant,
-    looked_at_majority: Instant,
+    heartbeats_drained_at: Instant,
+    quorum_checked_at: Instant,
     /// The pending probe of a slow quorum. There is at most one, because a partitioned leader's probes never commit.
     asking: Option<JoinHandle<()>>,
     asked_at: Option<Instant>,
@@ -206,8 +206,8 @@ impl Actor {
             revocations_version: 0,
             leading: None,
             started_ms,
-            looked: Instant::now(),
-            looked_at_majority: Instant::now(),
+            heartbeats_drained_at: Instant::now(),
+            quorum_checked_at: Instant::now(),
             asking: None,
             asked_at: None,
             slow: LogThrottle::default(),
@@ -337,7 +337,7 @@ impl Actor {
     /// Responds to the queued heartbeats. This runs in every turn regardless of load, because edges that get no
     /// response in time all drop their links at once, and their resumes add more load.
     fn keep_links(&mut self) {
-        let turn = std::mem::replace(&mut self.looked, Instant::now()).elapsed();
+        let turn = std::mem::replace(&mut self.heartbeats_drained_at, Instant::now()).elapsed();
         if turn > SLOW && self.leading.is_some() {
             tracing::warn!(
                 ms = turn.as_millis() as u64,
@@ -364,10 +364,10 @@ impl Actor {
     /// Proposes an empty entry if the quorum is slow, because edges get no heartbeat responses without proof of
     /// leadership. openraft times out its own heartbeats after 50 ms, but accepts a late response to an entry.
     fn ask_majority(&mut self) {
-        if self.leading.is_none() || self.looked_at_majority.elapsed() < LOOK_AT_MAJORITY_EVERY {
+        if self.leading.is_none() || self.quorum_checked_at.elapsed() < QUORUM_CHECK_INTERVAL {
             return;
         }
-        self.looked_at_majority = Instant::now();
+        self.quorum_checked_at = Instant::now();
         let is_late = self.group.last_led().is_none_or(|(_, ago)| ago > SLOW);
         let is_asked = self.asking.as_ref().is_some_and(|asking| !asking.is_finished());
         if is_late && !is_asked {

@@ -10,7 +10,7 @@ use cluster_proto::{
 
 /// The leader's view of one push to one terminal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
+pub struct InFlightStatus {
     /// The edge the terminal is connected to.
     pub edge: Option<NodeId>,
     /// Whether that edge may have the push in flight.

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    EdgeInfo, Holding, Load, Moves, ReportedSettings, UnregisteredFrom, UnregisteredPart,
+    EdgeInfo, InFlightStatus, Load, Moves, ReportedSettings, UnregisteredFrom, UnregisteredPart,
     actor::{Actor, ActorHandle},
     inbox::Inboxes,
     leader::{Question, Settings},
@@ -96,8 +96,8 @@ impl ControlHandle {
     }
 
     /// Returns a terminal's edge, and whether that edge may have the push in flight.
-    pub async fn holding_of(&self, app: AppId, terminal: &TerminalId, push: PushId) -> Holding {
-        self.ask(|reply| Question::Holding(app, terminal.clone(), push, reply)).await.unwrap_or_default()
+    pub async fn in_flight_status(&self, app: AppId, terminal: &TerminalId, push: PushId) -> InFlightStatus {
+        self.ask(|reply| Question::InFlightStatus(app, terminal.clone(), push, reply)).await.unwrap_or_default()
     }
 
     /// Closes a terminal's connection, and returns whether it had one. Returns `None` until every edge has resumed.

@@ -11,22 +11,22 @@ use raft_store::{ControlGroup, LED_WITHIN, Leadership};
 use tokio::{sync::watch, time::sleep};
 
 /// The polling interval while there is no recent evidence of the leader.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Spawns the task that publishes the leadership. The task ends with the group.
 pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
-    let mut believed = group.leadership();
+    let mut raft_view = group.leadership();
     let (told, receiver) = watch::channel(Leadership::default());
     tokio::spawn(health::task("leader_contact", async move {
         loop {
-            let now = *believed.borrow_and_update();
-            let sign = last_sign(&group, now);
-            publish(&told, group.own().0, now, certain(now, sign));
+            let now = *raft_view.borrow_and_update();
+            let age = evidence_age(&group, now);
+            publish(&told, group.own().0, now, certain(now, age));
             tokio::select! {
-                changed = believed.changed() => if changed.is_err() {
+                changed = raft_view.changed() => if changed.is_err() {
                     break;
                 },
-                () = sleep(look_again(sign)), if now.leader.is_some() => {}
+                () = sleep(next_check_in(age)), if now.leader.is_some() => {}
                 () = told.closed() => return,
             }
         }
@@ -36,7 +36,7 @@ pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
 }
 
 /// Returns the age of the latest evidence of the node that Raft considers the leader.
-fn last_sign(group: &ControlGroup, now: Leadership) -> Option<Duration> {
+fn evidence_age(group: &ControlGroup, now: Leadership) -> Option<Duration> {
     let leader = now.leader?;
     if leader == group.own().0 {
         return group.last_led().filter(|(term, _)| *term == now.term).map(|(_, ago)| ago);
@@ -44,8 +44,8 @@ fn last_sign(group: &ControlGroup, now: Leadership) -> Option<Duration> {
     group.heard(leader)
 }
 
-fn certain(believed: Leadership, sign: Option<Duration>) -> Leadership {
-    if sign.is_some_and(|ago| ago < LED_WITHIN) { believed } else { nobody(believed) }
+fn certain(raft_view: Leadership, age: Option<Duration>) -> Leadership {
+    if age.is_some_and(|ago| ago < LED_WITHIN) { raft_view } else { nobody(raft_view) }
 }
 
 fn nobody(now: Leadership) -> Leadership {
@@ -53,17 +53,17 @@ fn nobody(now: Leadership) -> Leadership {
 }
 
 /// Returns the time until the evidence expires, but at least the polling interval.
-fn look_again(sign: Option<Duration>) -> Duration {
-    sign.and_then(|ago| LED_WITHIN.checked_sub(ago)).map_or(LOOK_EVERY, |left| left.max(LOOK_EVERY))
+fn next_check_in(age: Option<Duration>) -> Duration {
+    age.and_then(|ago| LED_WITHIN.checked_sub(ago)).map_or(POLL_INTERVAL, |left| left.max(POLL_INTERVAL))
 }
 
-fn publish(told: &watch::Sender<Leadership>, own: NodeId, believed: Leadership, now: Leadership) {
+fn publish(told: &watch::Sender<Leadership>, own: NodeId, raft_view: Leadership, now: Leadership) {
     let before = *told.borrow();
     if before == now {
         return;
     }
     match (before, now) {
-        (Leadership { is_leader: true, term, .. }, Leadership { leader: None, .. }) if believed.is_leader => {
+        (Leadership { is_leader: true, term, .. }, Leadership { leader: None, .. }) if raft_view.is_leader => {
             tracing::warn!(
                 term,
                 "the leader cannot reach a quorum; it accepts no edges and no API calls until a quorum responds"
@@ -93,9 +93,9 @@ mod tests {
     }
 
     #[test]
-    fn it_looks_again_when_the_last_sign_grows_too_old() {
-        assert_eq!(look_again(Some(Duration::from_millis(500))), LED_WITHIN - Duration::from_millis(500));
-        assert_eq!(look_again(Some(LED_WITHIN)), LOOK_EVERY);
-        assert_eq!(look_again(None), LOOK_EVERY);
+    fn the_next_check_is_when_the_evidence_expires() {
+        assert_eq!(next_check_in(Some(Duration::from_millis(500))), LED_WITHIN - Duration::from_millis(500));
+        assert_eq!(next_check_in(Some(LED_WITHIN)), POLL_INTERVAL);
+        assert_eq!(next_check_in(None), POLL_INTERVAL);
     }
 }

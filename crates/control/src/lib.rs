@@ -58,7 +58,7 @@ pub mod machine {
 
 pub use self::{
     answers::{
-        BridgePlace, DrainInfo, DrainState, EdgeInfo, Holding, Load, Moves, RebalanceInfo, UnregisteredFrom,
+        BridgePlace, DrainInfo, DrainState, EdgeInfo, InFlightStatus, Load, Moves, RebalanceInfo, UnregisteredFrom,
         UnregisteredPart,
     },
     handle::ControlHandle,

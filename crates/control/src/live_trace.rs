@@ -18,7 +18,7 @@ pub(crate) struct LeaderTracer<'a> {
 
 /// The terminals that a frame names.
 #[derive(Clone, Copy)]
-enum Whom<'a> {
+enum Recipients<'a> {
     One(TerminalNo),
     Many(&'a TerminalSet),
 }
@@ -34,12 +34,12 @@ impl LeaderTracer<'_> {
 
     pub(crate) fn accepted(&self, push: &AcceptedPush) {
         let kind = if push.head.id() == push.of { "accepted" } else { "released" };
-        self.tell(push.head.id(), Whom::Many(&push.pending), kind, STORED);
+        self.tell(push.head.id(), Recipients::Many(&push.pending), kind, STORED);
     }
 
     pub(crate) fn accepted_direct(&self, all: &DirectPushes) {
         for (push, targets) in all.targets() {
-            self.tell(push, Whom::Many(&targets), "accepted", STORED);
+            self.tell(push, Recipients::Many(&targets), "accepted", STORED);
         }
     }
 
@@ -66,28 +66,28 @@ impl LeaderTracer<'_> {
         let bundled;
         let pushes = match frame {
             Deliver::Push(delivery) | Deliver::Timed(delivery, _) => {
-                vec![(delivery.push, Whom::Many(&delivery.targets))]
+                vec![(delivery.push, Recipients::Many(&delivery.targets))]
             }
             Deliver::Bundle(all) | Deliver::DescribedBundle(all, _) => {
                 bundled = all.targets();
-                bundled.iter().map(|(push, targets)| (*push, Whom::Many(targets))).collect()
+                bundled.iter().map(|(push, targets)| (*push, Recipients::Many(targets))).collect()
             }
-            Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
+            Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Recipients::One(owed.no))).collect(),
             Deliver::OwedMany(many) => {
                 let pages = many.pages().into_iter().flatten();
                 return pages.flat_map(|page| self.delivered(edge, &Deliver::Owed(page))).collect();
             }
             Deliver::Shared(delivery) | Deliver::Assigned(delivery, _) => {
-                vec![(delivery.to.push, Whom::One(delivery.to.member))]
+                vec![(delivery.to.push, Recipients::One(delivery.to.member))]
             }
             Deliver::AssignedBundle(all) => {
-                all.heads().map(|one| (one.to.push, Whom::One(one.to.member))).collect()
+                all.heads().map(|one| (one.to.push, Recipients::One(one.to.member))).collect()
             }
-            Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],
+            Deliver::Withdraw { push, targets } => vec![(*push, Recipients::Many(targets))],
             Deliver::WithdrawShared(held)
             | Deliver::WithdrawAssigned(held, _)
             | Deliver::Reclaim(held, _) => {
-                vec![(held.push, Whom::One(held.member))]
+                vec![(held.push, Recipients::One(held.member))]
             }
             Deliver::Behind(_)
             | Deliver::Rewind(_)
@@ -107,20 +107,20 @@ impl LeaderTracer<'_> {
             | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");
-        let wave = |(wave, whom)| Some(Deliver::Wave { wave, of: self.tell(wave, whom, kind, &detail)? });
+        let wave = |(wave, recipients)| Some(Deliver::Wave { wave, of: self.tell(wave, recipients, kind, &detail)? });
         pushes.into_iter().filter_map(wave).collect()
     }
 
     /// Emits an event to the matching traces. Returns the push of which `id` is a wave, if that push is traced.
-    fn tell(&self, id: PushId, whom: Whom<'_>, kind: &'static str, detail: &str) -> Option<PushId> {
+    fn tell(&self, id: PushId, recipients: Recipients<'_>, kind: &'static str, detail: &str) -> Option<PushId> {
         let mut whole = None;
         for subject in self.live_traces.subjects() {
             match subject.target {
-                Target::Terminal(ref terminal) if self.names(whom, subject.app, terminal) => {
+                Target::Terminal(ref terminal) if self.names(recipients, subject.app, terminal) => {
                     self.live_traces.tell_of(&subject, Some(id), kind, detail);
                 }
                 Target::Push(push) if self.is_part(id, push) => {
-                    self.tell_of_push(&subject, id, whom, kind, detail);
+                    self.tell_of_push(&subject, id, recipients, kind, detail);
                     whole = Some(push).filter(|push| *push != id);
                 }
                 _ => {}
@@ -129,19 +129,19 @@ impl LeaderTracer<'_> {
         whole
     }
 
-    fn tell_of_push(&self, subject: &Subject, id: PushId, whom: Whom<'_>, kind: &'static str, detail: &str) {
-        let len = match whom {
-            Whom::One(_) => 1,
-            Whom::Many(set) => set.len(),
+    fn tell_of_push(&self, subject: &Subject, id: PushId, recipients: Recipients<'_>, kind: &'static str, detail: &str) {
+        let len = match recipients {
+            Recipients::One(_) => 1,
+            Recipients::Many(set) => set.len(),
         };
         let terminals = if len == 1 { "terminal" } else { "terminals" };
         self.live_traces.tell_of(subject, Some(id), kind, &format!("{detail}, for {len} {terminals}"));
     }
 
-    fn names(&self, whom: Whom<'_>, app: AppId, terminal: &TerminalId) -> bool {
-        self.tables.terminal_no(app, terminal).is_some_and(|no| match whom {
-            Whom::One(one) => one == no,
-            Whom::Many(set) => set.contains(no),
+    fn names(&self, recipients: Recipients<'_>, app: AppId, terminal: &TerminalId) -> bool {
+        self.tables.terminal_no(app, terminal).is_some_and(|no| match recipients {
+            Recipients::One(one) => one == no,
+            Recipients::Many(set) => set.contains(no),
         })
     }
 

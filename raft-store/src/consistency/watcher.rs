@@ -81,7 +81,7 @@ impl Watcher {
                 () = sleep(WITHOUT_TIME_EVERY), if lacks_time || moves_schedules => {}
             }
             if let Some(cluster) = self.repairer.tables.lineage() {
-                self.repairer.transport.speak_for(cluster);
+                self.repairer.transport.set_lineage(cluster);
             }
             let now = agreement.borrow_and_update().clone();
             marking.record(&self.remember(&now, &mut is_marked).await);

@@ -86,7 +86,7 @@ impl LevelRaiser {
             Ok(_) => {
                 // The cluster now has its id. Announce it at once, because a connection opened without the id never
                 // gets one.
-                self.tables.lineage().into_iter().for_each(|cluster| self.transport.speak_for(cluster));
+                self.tables.lineage().into_iter().for_each(|cluster| self.transport.set_lineage(cluster));
                 tracing::info!(%level, "raised the cluster's level, which every control node supports")
             }
             // The next tick retries.

@@ -177,7 +177,7 @@ impl ControlGroup {
                     self.look_for_majority(&*prober, &state).await;
                 }
                 Fencing::Always if is_recent => {
-                    self.inner.tables.lineage().into_iter().for_each(|cluster| fencer.speak_for(cluster));
+                    self.inner.tables.lineage().into_iter().for_each(|cluster| fencer.set_lineage(cluster));
                     Probe::of(&*fencer, &self.old_voters(&state.old)).await;
                 }
                 _ => {}

@@ -24,7 +24,7 @@ pub async fn find_running(
 ) -> Result<Option<NodeId>, RecoveryError> {
     // Announce the cluster's original id, which supersedes no cluster and so fences no node.
     if backup.cluster != ClusterId::UNNAMED {
-        transport.speak_for(Lineage::founded(backup.cluster));
+        transport.set_lineage(Lineage::founded(backup.cluster));
     }
     let others: Vec<_> =
         backup.voters.iter().filter(|(_, addresses)| addresses.link != own).cloned().collect();

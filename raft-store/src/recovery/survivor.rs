@@ -125,7 +125,7 @@ impl Survivor {
     pub async fn check_lost(&self, transport: &dyn Transport) -> Result<(), RecoveryError> {
         old_cluster::introduce(&self.databases.tables, transport);
         // The cluster id may be in a log entry that is not applied yet.
-        self.lineage.into_iter().for_each(|cluster| transport.speak_for(cluster));
+        self.lineage.into_iter().for_each(|cluster| transport.set_lineage(cluster));
         let live_members = live_members(transport, &self.left.others).await?;
         let voters = self.old.voters.len();
         // Once a recovery has begun, the survivor cannot return to its cluster, so it does not count towards the

@@ -190,7 +190,7 @@ struct Wire {
 }
 
 impl Transport for Wire {
-    fn speak_for(&self, _: Lineage) {}
+    fn set_lineage(&self, _: Lineage) {}
 
     fn level(&self, target: NodeId) -> Option<Level> {
         self.wires.reach(self.own, target).ok().map(|_| self.wires.level_between(self.own, target))

@@ -57,7 +57,7 @@ impl Wires {
 pub(super) struct Wire(pub(super) NodeId, pub(super) Arc<Wires>);
 
 impl Transport for Wire {
-    fn speak_for(&self, _: Lineage) {}
+    fn set_lineage(&self, _: Lineage) {}
 
     fn level(&self, _: NodeId) -> Option<Level> {
         Some(Level::NEWEST)

@@ -35,7 +35,7 @@ const SETTINGS: Settings = Settings {
 struct NoPeers;
 
 impl Transport for NoPeers {
-    fn speak_for(&self, _: Lineage) {}
+    fn set_lineage(&self, _: Lineage) {}
 
     fn level(&self, _: NodeId) -> Option<Level> {
         None

@@ -130,7 +130,7 @@ fn check_owner(
     if changes_user && let Some((_, binding)) = roster.bound_as(&cx.tables, app, id) {
         // Close the current connection: it may have queued pushes for the old alias. It may even be the connection that
         // is renewing its token with this login.
-        roster.shut_out(&mut cx.out, id, binding, UnbindReason::TakenOver);
+        roster.close_on_both_streams(&mut cx.out, id, binding, UnbindReason::TakenOver);
     }
     let mut body = CommandBody::Login(LoginChange::Admit { login: Box::new(login) });
     if let Some(no) = changed {

@@ -379,15 +379,15 @@ impl Binder<'_> {
         let resumed = numbered.filter(|_| opened.present);
         let leftovers = follows
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
-        let shut_out = match job.stage {
+        let refusal = match job.stage {
             Stage::Admitted => None,
             _ => self.refusal(&job.asked, old.is_some()),
         };
         // An older edge needs all subscriptions in one frame. If they do not fit, the terminal can resume its session
         // at an upgraded edge.
         let too_long = (!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable);
-        match shut_out.or(too_long) {
-            Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
+        match refusal.or(too_long) {
+            Some(reason) => refuse_bind(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
             None => {
                 let bound = self.replace_binding(&job, old, numbered, opened);
                 answer(&mut self.cx.out, &job.asked, bound, in_parts, leftovers);
@@ -530,7 +530,7 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
 }
 
 /// Refuses a connection. If its session was already opened, detaches it as if the connection had ended at once.
-fn turn_away(
+fn refuse_bind(
     out: &mut Output,
     asked: &BindRequest,
     life: Incarnation,

@@ -18,7 +18,7 @@ use tables::{
 };
 use tokio::sync::oneshot;
 
-use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves, UnregisteredFrom, UnregisteredPart};
+use crate::{BridgePlace, EdgeInfo, InFlightStatus, Load, Moves, UnregisteredFrom, UnregisteredPart};
 
 /// Identifies one link of an edge. An id is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -174,7 +174,7 @@ pub enum Question {
     /// closes the first channel once it has queued that command.
     ChangeUsers(TerminalSet, oneshot::Sender<()>, oneshot::Sender<HandedPushes>),
     /// Returns a terminal's edge, and whether the push may be in flight to that terminal.
-    Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
+    InFlightStatus(AppId, TerminalId, PushId, oneshot::Sender<InFlightStatus>),
     /// Charges a push to its app's rate quota. The error is the time to wait, in milliseconds.
     Admit(AppId, oneshot::Sender<Result<(), u64>>),
     /// Returns the number of an app's connected terminals.

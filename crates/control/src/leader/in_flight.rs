@@ -13,7 +13,7 @@ use fabric_core::link::{Handed, Who};
 use tables::Tables;
 
 use super::{context::Context, drops, output::Waiting, roster::Roster, shares::Shares, withheld::Withheld};
-use crate::{Holding, quiet};
+use crate::{InFlightStatus, quiet};
 
 /// A view of the pushes in flight: those handed to a terminal, or a share's member, that is still connected.
 pub(super) struct InFlightPushes<'a> {
@@ -43,19 +43,19 @@ impl<'a> InFlightPushes<'a> {
         is_known.then(|| bound() - self.shares.numbers())
     }
 
-    pub(super) fn holding(
+    pub(super) fn status_of(
         &self,
         tables: &Tables,
         app: AppId,
         terminal: &TerminalId,
         push: PushId,
-    ) -> Holding {
+    ) -> InFlightStatus {
         let bound = self.roster.bound_as(tables, app, terminal);
         let holds = match &bound {
             Some((Who::Numbered(no), _)) => self.handed.holds(push, *no),
             _ => false,
         };
-        Holding { edge: bound.map(|(_, binding)| binding.edge), holds, known: self.is_known() }
+        InFlightStatus { edge: bound.map(|(_, binding)| binding.edge), holds, known: self.is_known() }
     }
 
     /// Returns the terminals and shares that may have `push` in flight.

@@ -19,7 +19,7 @@ impl Leader {
             Question::Kick(app, terminal, reason, reply) => {
                 // Until every edge is live, the bindings may be incomplete, so the caller gets no response.
                 if roster.edges.all_live() {
-                    let kick = |(_, binding)| roster.shut_out(&mut cx.out, &terminal, binding, reason);
+                    let kick = |(_, binding)| roster.close_on_both_streams(&mut cx.out, &terminal, binding, reason);
                     let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
                 }
             }
@@ -51,8 +51,8 @@ impl Leader {
                     proposing,
                 ));
             }
-            Question::Holding(app, terminal, push, reply) => {
-                let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
+            Question::InFlightStatus(app, terminal, push, reply) => {
+                let _ = reply.send(flight.status_of(&cx.tables, app, &terminal, push));
             }
             Question::Admit(app, reply) => {
                 let _ = reply.send(self.quotas.admit(app, cx.now.mono_ms));

@@ -167,7 +167,7 @@ impl Leader {
                                 live: false,
                             };
                             let (who, id) = (Who::Numbered(no), Some(&report.terminal));
-                            self.unbinder().send_off(&who, id, binding, UnbindReason::Kicked);
+                            self.unbinder().close_and_unbind(&who, id, binding, UnbindReason::Kicked);
                             continue;
                         }
                         let terminal = (report.app, report.terminal.clone());

@@ -203,7 +203,7 @@ impl Roster {
     /// Like `ask_to_unbind`, for a connection that must get no push that is accepted from now on. The streams of a link
     /// can overtake each other, especially at an edge that was paused, so the request is also sent on the deliver
     /// stream.
-    pub(super) fn shut_out(
+    pub(super) fn close_on_both_streams(
         &self,
         out: &mut Output,
         terminal: &TerminalId,

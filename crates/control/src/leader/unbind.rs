@@ -76,7 +76,7 @@ impl Unbinder<'_> {
     pub(super) fn signed_out(&mut self, terminals: &[(AppId, TerminalId)]) {
         for (app, id) in terminals {
             if let Some((_, binding)) = self.roster.bound_as(&self.cx.tables, *app, id) {
-                self.roster.shut_out(&mut self.cx.out, id, binding, UnbindReason::Revoked);
+                self.roster.close_on_both_streams(&mut self.cx.out, id, binding, UnbindReason::Revoked);
             }
         }
     }
@@ -87,7 +87,7 @@ impl Unbinder<'_> {
             // Remove the binding now: the id has lost its number, so a later lookup would not find it.
             for who in [Who::Numbered(no), Who::Named(app, id.clone())] {
                 if let Some(binding) = self.roster.presence().get(&who).copied() {
-                    self.send_off(&who, Some(&id), binding, UnbindReason::Deleted);
+                    self.close_and_unbind(&who, Some(&id), binding, UnbindReason::Deleted);
                 }
             }
         }
@@ -102,7 +102,7 @@ impl Unbinder<'_> {
             let Some((who, binding)) = self.roster.binding_of(app, &id, former) else { continue };
             let edge = self.roster.edges.get(binding.edge);
             if former.is_some() || edge.is_some_and(|edge| !edge.supports(Feature::LiveRegistration)) {
-                self.send_off(&who, Some(&id), binding, UnbindReason::Kicked);
+                self.close_and_unbind(&who, Some(&id), binding, UnbindReason::Kicked);
             } else if let Some(link) = self.roster.edges.link(binding.edge) {
                 // If the edge has no link, its resume does this instead.
                 self.roster.give_number(app, &id, no);
@@ -130,7 +130,7 @@ impl Unbinder<'_> {
     }
 
     /// Disconnects some terminals of each deleted app. Only then is the app removed from the tables.
-    pub(super) fn send_off_deleted(&mut self) {
+    pub(super) fn disconnect_deleted_apps(&mut self) {
         let mut apps = self.cx.tables.apps_being_removed();
         self.roster.revoked_apps.retain(|app| apps.contains(app));
         apps.retain(|app| self.roster.edges.all_live() && self.roster.presence().connected(*app) > 0);
@@ -145,13 +145,13 @@ impl Unbinder<'_> {
                     Who::Named(_, id) => Some(id.clone()),
                     Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),
                 };
-                self.send_off(&who, id.as_ref(), binding, UnbindReason::Deleted);
+                self.close_and_unbind(&who, id.as_ref(), binding, UnbindReason::Deleted);
             }
         }
     }
 
     /// Closes a terminal's connection, and removes its binding without waiting for the edge.
-    pub(super) fn send_off(
+    pub(super) fn close_and_unbind(
         &mut self,
         who: &Who,
         terminal: Option<&TerminalId>,
@@ -159,7 +159,7 @@ impl Unbinder<'_> {
         reason: UnbindReason,
     ) {
         if let Some(terminal) = terminal {
-            self.roster.shut_out(&mut self.cx.out, terminal, binding, reason);
+            self.roster.close_on_both_streams(&mut self.cx.out, terminal, binding, reason);
         } else if let Some(link) = self.roster.edges.link(binding.edge) {
             // The id is unknown, so close the link. The edge's resume reports the terminal, which is then refused.
             self.cx.out.close(link);

@@ -21,7 +21,7 @@ impl Leader {
         for task in PeriodicTask::ALL {
             self.begin_task(task);
         }
-        self.unbinder().send_off_deleted();
+        self.unbinder().disconnect_deleted_apps();
         self.find_missed_registrations();
     }
 

@@ -124,7 +124,7 @@ pub enum Refusal {
         "the called node's cluster was restored or recovered without the caller, and does not fence the caller: if the \
          restore or recovery was a mistake, stop the called node, move its data away and start it empty"
     )]
-    Spared,
+    SupersededWithoutFencing,
     /// The caller belongs to a successor of this node's cluster.
     #[error(
         "the called node's data directory is from before the cluster was restored or recovered: empty that directory, \
@@ -143,7 +143,7 @@ impl Refusal {
     fn to_result(self, level: Level) -> RaftResult {
         match self {
             Self::Superseded if level.has(Feature::ClusterIds) => RaftResult::Superseded,
-            Self::Spared if level.has(Feature::Restoration) => RaftResult::SupersededWithoutFencing,
+            Self::SupersededWithoutFencing if level.has(Feature::Restoration) => RaftResult::SupersededWithoutFencing,
             _ => RaftResult::Err(self.to_string()),
         }
     }
@@ -246,10 +246,10 @@ impl Inner {
         snapshots: Arc<Semaphore>,
     ) {
         let served = match stream.header {
-            RaftStream::Calls => self.meet(from, None, stream, &snapshots).await,
-            RaftStream::CallsOf(id) => self.meet(from, Some(Lineage::founded(id)), stream, &snapshots).await,
+            RaftStream::Calls => self.serve_or_refuse(from, None, stream, &snapshots).await,
+            RaftStream::CallsOf(id) => self.serve_or_refuse(from, Some(Lineage::founded(id)), stream, &snapshots).await,
             RaftStream::CallsOfSuccessor(theirs) | RaftStream::CallsWithoutFencing(theirs) => {
-                self.meet(from, Some(theirs), stream, &snapshots).await
+                self.serve_or_refuse(from, Some(theirs), stream, &snapshots).await
             }
             RaftStream::Snapshot => self.serve_snapshot(from.0, stream, &snapshots).await,
         };
@@ -266,7 +266,7 @@ impl Inner {
     }
 
     /// Serves or refuses a stream's calls, depending on how the caller's cluster relates to this node's.
-    async fn meet(
+    async fn serve_or_refuse(
         &self,
         from: (NodeId, Level),
         theirs: Option<Lineage>,
@@ -371,7 +371,7 @@ impl Inner {
 
     fn refuse(&self, (from, level): (NodeId, Level), call: RaftCall, refusal: Refusal) -> RaftResult {
         match refusal {
-            Refusal::Superseded if !self.handler.fences(from, call) => Refusal::Spared.to_result(level),
+            Refusal::Superseded if !self.handler.fences(from, call) => Refusal::SupersededWithoutFencing.to_result(level),
             refusal => refusal.to_result(level),
         }
     }
@@ -438,7 +438,7 @@ mod tests {
 
     #[test]
     fn the_second_release_is_spared_in_words_that_do_not_fence_it() {
-        assert!(matches!(Refusal::Spared.to_result(Level::V0_2), RaftResult::Err(_)));
+        assert!(matches!(Refusal::SupersededWithoutFencing.to_result(Level::V0_2), RaftResult::Err(_)));
     }
 
     #[test]

@@ -46,7 +46,7 @@ fn address(endpoint: &Endpoint) -> String {
 }
 
 /// A timeout that only a failing test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Responds with the caller's id and the request body. Reads one chunk of a snapshot per permit.
 struct Echo {
@@ -130,7 +130,7 @@ impl Pair {
     }
 
     async fn call(&self, call: RaftCall, body: impl Into<Bytes>) -> Result<Bytes, TransportError> {
-        self.transport.call(NodeId(1), &self.addresses, call, body.into(), PATIENCE).await
+        self.transport.call(NodeId(1), &self.addresses, call, body.into(), TEST_TIMEOUT).await
     }
 }
 
@@ -201,7 +201,7 @@ async fn a_call_to_a_dead_node_fails_in_its_time_and_says_which() {
 async fn another_node_at_the_targets_address_is_not_called() {
     let pair = Pair::new();
     let called =
-        pair.transport.call(NodeId(3), &pair.addresses, RaftCall::Vote, Bytes::new(), PATIENCE).await;
+        pair.transport.call(NodeId(3), &pair.addresses, RaftCall::Vote, Bytes::new(), TEST_TIMEOUT).await;
     let error = called.expect_err("unreachable").to_string();
     assert!(error.contains("node 3") && error.contains("responded as node 1"), "{error}");
 }
@@ -307,7 +307,7 @@ impl RaftHandler for Reader {
 #[tokio::test]
 async fn a_node_that_an_heir_of_its_cluster_calls_says_that_its_data_is_of_no_use() {
     let pair = Pair::new();
-    pair.transport.speak_for(Lineage { origin: ClusterId(1), id: ClusterId(2) });
+    pair.transport.set_lineage(Lineage { origin: ClusterId(1), id: ClusterId(2) });
     let refused = pair.call(RaftCall::Probe, "hello").await.expect_err("refused");
     assert!(refused.to_string().contains("from before the cluster was restored"), "{refused}");
 }
@@ -315,17 +315,17 @@ async fn a_node_that_an_heir_of_its_cluster_calls_says_that_its_data_is_of_no_us
 #[tokio::test]
 async fn a_node_that_calls_an_heir_of_its_cluster_learns_that_it_is_superseded() {
     let pair = Pair::answering_for(Lineage { origin: ClusterId(1), id: ClusterId(2) });
-    pair.transport.speak_for(Lineage::founded(ClusterId(1)));
+    pair.transport.set_lineage(Lineage::founded(ClusterId(1)));
     let refused = pair.call(RaftCall::Vote, "hello").await.expect_err("refused");
     assert!(matches!(refused, TransportError::Refused { superseded: true, .. }), "{refused}");
-    tokio::time::timeout(PATIENCE, pair.transport.superseded()).await.expect("told");
+    tokio::time::timeout(TEST_TIMEOUT, pair.transport.superseded()).await.expect("told");
 }
 
 #[tokio::test]
 async fn calls_of_another_cluster_are_refused_and_those_of_the_same_are_served() {
     let (same, other) = (Pair::new(), Pair::new());
-    same.transport.speak_for(Lineage::founded(ClusterId(1)));
-    other.transport.speak_for(Lineage::founded(ClusterId(2)));
+    same.transport.set_lineage(Lineage::founded(ClusterId(1)));
+    other.transport.set_lineage(Lineage::founded(ClusterId(2)));
     assert_eq!(same.call(RaftCall::Vote, "hello").await.expect("answer"), "2:hello");
     let refused = other.call(RaftCall::Vote, "hello").await.expect_err("refused");
     assert!(super::server::Refusal::is_other_cluster(&refused.to_string()), "{refused}");

@@ -111,7 +111,7 @@ impl QuicTransport {
                 self.superseded.notify_one();
                 (Refusal::Superseded.to_string(), true)
             }
-            RaftResult::SupersededWithoutFencing => (Refusal::Spared.to_string(), true),
+            RaftResult::SupersededWithoutFencing => (Refusal::SupersededWithoutFencing.to_string(), true),
         };
         Err(TransportError::Refused { target, reason, superseded })
     }
@@ -144,7 +144,7 @@ fn unreachable(peer: &Peer, reason: String) -> TransportError {
 }
 
 impl Transport for QuicTransport {
-    fn speak_for(&self, cluster: Lineage) {
+    fn set_lineage(&self, cluster: Lineage) {
         // On a connection that names no cluster, a successor responds only to probes and log trust calls.
         if self.caller.cluster.set(cluster).is_ok() && cluster.is_successor() {
             self.peers.lock().clear();

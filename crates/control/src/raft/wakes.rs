@@ -32,7 +32,7 @@ impl WakeCaller {
 
     /// Makes one call.
     pub async fn call(&self, to: &Member, request: &WakeRequest) -> Result<WakeReply, CallFailure> {
-        self.transport.speak_for(self.group.tables().lineage().ok_or(CallFailure::Refused)?);
+        self.transport.set_lineage(self.group.tables().lineage().ok_or(CallFailure::Refused)?);
         let body = encode_value(request).map_err(|_| CallFailure::Refused)?.into();
         let timeout = Duration::from_millis(WAKE_CALL_TIMEOUT_MS);
         let reply = self.transport.call(to.id, &to.addresses, RaftCall::Wakes, body, timeout).await.map_err(

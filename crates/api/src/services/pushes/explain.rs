@@ -5,7 +5,7 @@ use cluster_proto::{
     AppId, AppReceipt, DropReason, Message, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_TERMINAL_MAX,
 };
-use control::Holding;
+use control::InFlightStatus;
 use tables::{Edition, ItemPlace, ReleasePhase, ReleaseRecord};
 use tonic::Status;
 
@@ -22,13 +22,13 @@ impl Services {
         // Asked first: what it says may be over when the tables are read, and then a state tells.
         let dispatched = |no| self.tables.dispatched_to(push, no);
         let dispatched_as = self.tables.terminal_by_id(app, &id).and_then(|terminal| dispatched(terminal.no));
-        let holding = self.control.holding_of(app, &id, dispatched_as.unwrap_or(push)).await;
+        let in_flight = self.control.in_flight_status(app, &id, dispatched_as.unwrap_or(push)).await;
         self.linearize().await?;
         let log_index = self.tables.applied().index;
         let record = self.push_of(app, push)?;
         let no = self.number_of(app, push, &id)?;
         let place = self.place(push, no);
-        let offline_since_ms = match holding.edge {
+        let offline_since_ms = match in_flight.edge {
             Some(_) => None,
             None => self.tables.session(no).and_then(|session| session.detached_at_ms),
         };
@@ -67,7 +67,7 @@ impl Services {
             (Place::Own(State::Pending), _) if self.tables.is_delivery_paused() => {
                 (Explanation::Waiting, "all delivery is paused until `carillon cluster resume`".to_owned())
             }
-            _ => explain(&place, &holding, owed_before),
+            _ => explain(&place, &in_flight, owed_before),
         };
         let edition = self.tables.edition(push, no).filter(|_| matches!(place, Place::Own(_)));
         let expires_at_ms =
@@ -94,7 +94,7 @@ impl Services {
             words += &format!("; the newest is push {by}");
         }
         let handed_over = self.explain_fallback(app, push, no, &mut words);
-        let obstacles = self.obstacles(app, no, &holding);
+        let obstacles = self.obstacles(app, no, &in_flight);
         Ok(ExplainResponse {
             push: push.0,
             terminal: id.into(),
@@ -103,7 +103,7 @@ impl Services {
             words: words + &obstacles.words(self.authorizer.now_ms()),
             revoked: obstacles.is_revoked,
             refusal: obstacles.refusal,
-            edge: holding.edge.map_or(0, |edge| edge.0),
+            edge: in_flight.edge.map_or(0, |edge| edge.0),
             offline_since_ms: offline_since_ms.map_or(0, |at_ms| self.tables.true_ms(at_ms)),
             owed_before: owed_before as u64,
             expires_at_ms,
@@ -289,8 +289,8 @@ impl Services {
         }
     }
 
-    fn obstacles(&self, app: AppId, no: TerminalNo, holding: &Holding) -> Obstacles {
-        let offline = self.tables.terminal_by_no(no).filter(|_| holding.known && holding.edge.is_none());
+    fn obstacles(&self, app: AppId, no: TerminalNo, in_flight: &InFlightStatus) -> Obstacles {
+        let offline = self.tables.terminal_by_no(no).filter(|_| in_flight.known && in_flight.edge.is_none());
         offline.map(|terminal| Obstacles::of(&self.tables, app, &terminal)).unwrap_or_default()
     }
 
@@ -331,7 +331,7 @@ impl Place {
     }
 }
 
-fn explain(place: &Place, holding: &Holding, owed_before: usize) -> (Explanation, String) {
+fn explain(place: &Place, in_flight: &InFlightStatus, owed_before: usize) -> (Explanation, String) {
     let state = match place {
         Place::Nowhere => {
             let words = "the terminal was not in the audience when the push was accepted: it was not \
@@ -348,7 +348,7 @@ fn explain(place: &Place, holding: &Holding, owed_before: usize) -> (Explanation
         Place::Own(state) => state,
     };
     let (explanation, words) = match state {
-        State::Pending => return pending(holding, owed_before),
+        State::Pending => return pending(in_flight, owed_before),
         State::Delivered => (Explanation::Acknowledged, "the terminal acknowledged the push"),
         State::Sent => (
             Explanation::WrittenUnanswered,
@@ -428,23 +428,23 @@ fn dropped(reason: DropReason) -> (Explanation, &'static str) {
     }
 }
 
-fn pending(holding: &Holding, owed_before: usize) -> (Explanation, String) {
-    match holding {
-        Holding { edge: Some(edge), holds: true, .. } => (
+fn pending(in_flight: &InFlightStatus, owed_before: usize) -> (Explanation, String) {
+    match in_flight {
+        InFlightStatus { edge: Some(edge), holds: true, .. } => (
             Explanation::InFlight,
             format!("edge {edge} has the push for the terminal, which has not acknowledged it yet"),
         ),
-        Holding { edge: Some(edge), .. } => (
+        InFlightStatus { edge: Some(edge), .. } => (
             Explanation::Waiting,
             format!("connected to edge {edge}; {owed_before} earlier pushes are not acknowledged yet"),
         ),
-        Holding { known: true, .. } => (
+        InFlightStatus { known: true, .. } => (
             Explanation::NotConnected,
             "not connected; the terminal receives the push if it connects before \
                  the push expires"
                 .to_owned(),
         ),
-        Holding { .. } => (
+        InFlightStatus { .. } => (
             Explanation::EdgesUnknown,
             "the leader is new, and not every edge has reported its pushes in flight: try again".to_owned(),
         ),
@@ -490,21 +490,21 @@ mod tests {
 
     #[test]
     fn every_state_has_a_code_of_its_own() {
-        let holding = Holding { edge: None, holds: false, known: true };
+        let in_flight = InFlightStatus { edge: None, holds: false, known: true };
         let codes: std::collections::BTreeSet<i32> =
-            State::ALL.iter().map(|state| explain(&Place::Own(*state), &holding, 0).0 as i32).collect();
+            State::ALL.iter().map(|state| explain(&Place::Own(*state), &in_flight, 0).0 as i32).collect();
         assert_eq!(codes.len(), State::ALL.len());
     }
 
     #[test]
     fn what_is_pending_is_explained_by_where_the_terminal_is() {
         let edge = Some(NodeId(3));
-        let pending = |holding: Holding| explain(&Place::Own(State::Pending), &holding, 7);
-        assert_eq!(pending(Holding { edge, holds: true, known: true }).0, Explanation::InFlight);
-        let (waiting, words) = pending(Holding { edge, holds: false, known: true });
+        let pending = |in_flight: InFlightStatus| explain(&Place::Own(State::Pending), &in_flight, 7);
+        assert_eq!(pending(InFlightStatus { edge, holds: true, known: true }).0, Explanation::InFlight);
+        let (waiting, words) = pending(InFlightStatus { edge, holds: false, known: true });
         assert_eq!(waiting, Explanation::Waiting);
         assert!(words.contains("edge 3") && words.contains("7 earlier pushes"), "{words}");
-        assert_eq!(pending(Holding { edge: None, holds: false, known: true }).0, Explanation::NotConnected);
-        assert_eq!(pending(Holding::default()).0, Explanation::EdgesUnknown);
+        assert_eq!(pending(InFlightStatus { edge: None, holds: false, known: true }).0, Explanation::NotConnected);
+        assert_eq!(pending(InFlightStatus::default()).0, Explanation::EdgesUnknown);
     }
 }
