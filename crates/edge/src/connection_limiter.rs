@@ -62,7 +62,7 @@ impl Default for ConnectionLimits {
 
 /// Why a connection was closed before its CONNECT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Turned {
+pub(crate) enum RejectReason {
     /// The listener's connection rate is exceeded.
     ConnectRate,
     /// The listener has too many handshakes in progress.
@@ -85,7 +85,7 @@ pub(crate) enum Turned {
     Accept,
 }
 
-impl Turned {
+impl RejectReason {
     /// The label of the metric.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -120,7 +120,7 @@ pub(crate) struct ConnectionLimiter {
 struct State {
     listeners: [Option<TokenBucket>; Kind::COUNT],
     addresses: Addresses,
-    notices: HashMap<(Kind, Turned), LogLimiter>,
+    notices: HashMap<(Kind, RejectReason), LogLimiter>,
     tls_notices: HashMap<(Kind, Cause), LogLimiter>,
 }
 
@@ -152,15 +152,15 @@ impl ConnectionLimiter {
     }
 
     /// Checks a newly accepted connection against the limits of its listener.
-    pub(crate) fn begin_handshake(&self, listener: Kind, now_ms: EdgeMs) -> Result<Handshake, Turned> {
+    pub(crate) fn begin_handshake(&self, listener: Kind, now_ms: EdgeMs) -> Result<Handshake, RejectReason> {
         let (count, limits) = (&self.handshakes[listener as usize], self.limits());
         // Created first, so that its `Drop` undoes the increment on every error path.
         let handshake = Handshake(Arc::clone(count));
         if count.fetch_add(1, Ordering::Relaxed) >= limits.handshakes_max {
-            return Err(Turned::Handshakes);
+            return Err(RejectReason::Handshakes);
         }
         let bucket = &mut self.state().listeners[listener as usize];
-        if take(bucket, rate(limits.connect_rate), now_ms) { Ok(handshake) } else { Err(Turned::ConnectRate) }
+        if take(bucket, rate(limits.connect_rate), now_ms) { Ok(handshake) } else { Err(RejectReason::ConnectRate) }
     }
 
     /// Returns the number of connections that are in their handshakes, on all listeners.
@@ -177,14 +177,14 @@ impl ConnectionLimiter {
     }
 
     /// Checks a new connection against the limits of its source address.
-    pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: EdgeMs) -> Result<Place, Turned> {
+    pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: EdgeMs) -> Result<Place, RejectReason> {
         let Some(source) = self.source(peer) else { return Ok(Place::uncounted(peer)) };
         let is_counted = self.state().addresses.enter(source, &self.limits(), now_ms)?;
         Ok(Place { peer, limiter: is_counted.then(|| Arc::clone(self)) })
     }
 
     /// Counts a rejected connection, and logs it at a limited rate. `peer` is `None` if the address is not known yet.
-    pub(crate) fn turned(&self, listener: Kind, why: Turned, peer: Option<IpAddr>, now_ms: EdgeMs) {
+    pub(crate) fn record_rejection(&self, listener: Kind, why: RejectReason, peer: Option<IpAddr>, now_ms: EdgeMs) {
         counter!(TURNED_AWAY, "listener" => listener.name(), "reason" => why.name()).increment(1);
         let notice = self.state().notices.entry((listener, why)).or_default().take(now_ms);
         let Some(silent) = notice else { return };
@@ -208,7 +208,7 @@ impl ConnectionLimiter {
     pub(crate) fn tls_failed(&self, listener: Kind, failure: &Failure, peer: IpAddr, now_ms: EdgeMs) {
         let notice = self.state().tls_notices.entry((listener, failure.cause)).or_default().take(now_ms);
         let listener = listener.name();
-        let reason = Turned::Tls.name();
+        let reason = RejectReason::Tls.name();
         let cause = failure.cause.name();
         if let Some(silent) = notice {
             let why = failure.to_string();
@@ -295,18 +295,18 @@ struct Known {
 
 impl Addresses {
     /// Returns whether the connection was counted, in which case the caller must later call [`Addresses::leave`].
-    fn enter(&mut self, network: IpAddr, limits: &ConnectionLimits, now_ms: EdgeMs) -> Result<bool, Turned> {
+    fn enter(&mut self, network: IpAddr, limits: &ConnectionLimits, now_ms: EdgeMs) -> Result<bool, RejectReason> {
         let rate = rate(limits.connect_rate_per_address);
         if !self.known.contains_key(&network) && !self.has_room(rate, now_ms) {
             let may = take(&mut self.others, rate, now_ms);
-            return if may { Ok(false) } else { Err(Turned::AddressRate) };
+            return if may { Ok(false) } else { Err(RejectReason::AddressRate) };
         }
         let known = self.known.entry(network).or_default();
         if !take(&mut known.bucket, rate, now_ms) {
-            return Err(Turned::AddressRate);
+            return Err(RejectReason::AddressRate);
         }
         if limits.connections_per_address > 0 && known.connections >= limits.connections_per_address {
-            return Err(Turned::AddressConnections);
+            return Err(RejectReason::AddressConnections);
         }
         known.connections += 1;
         Ok(true)
@@ -362,7 +362,7 @@ mod tests {
         let limiter = ConnectionLimiter::new(LIMITS);
         let mut under_way: Vec<_> =
             (0..4).map(|_| limiter.begin_handshake(Kind::Tls, EdgeMs(0)).expect("room")).collect();
-        assert_eq!(limiter.begin_handshake(Kind::Tls, EdgeMs(0)).err(), Some(Turned::Handshakes));
+        assert_eq!(limiter.begin_handshake(Kind::Tls, EdgeMs(0)).err(), Some(RejectReason::Handshakes));
         under_way.pop();
         assert_eq!(limiter.handshakes(), 3);
         assert!(limiter.begin_handshake(Kind::Tls, EdgeMs(0)).is_ok());
@@ -373,10 +373,10 @@ mod tests {
         let limiter = ConnectionLimiter::new(LIMITS);
         let mut places: Vec<_> =
             (0..2).map(|_| limiter.enter(address(1), EdgeMs(0)).expect("place")).collect();
-        assert_eq!(limiter.enter(address(1), EdgeMs(0)).err(), Some(Turned::AddressRate));
+        assert_eq!(limiter.enter(address(1), EdgeMs(0)).err(), Some(RejectReason::AddressRate));
         assert!(limiter.enter(address(2), EdgeMs(0)).is_ok());
         places.push(limiter.enter(address(1), EdgeMs(1_000)).expect("after a second"));
-        assert_eq!(limiter.enter(address(1), EdgeMs(1_000)).err(), Some(Turned::AddressConnections));
+        assert_eq!(limiter.enter(address(1), EdgeMs(1_000)).err(), Some(RejectReason::AddressConnections));
         places.clear();
         assert!(limiter.enter(address(1), EdgeMs(2_000)).is_ok(), "places of closed connections are free");
     }
@@ -386,7 +386,7 @@ mod tests {
         let limiter = ConnectionLimiter::new(LIMITS);
         let _place = limiter.enter(address(1), EdgeMs(0)).expect("place");
         limiter.set_limits(ConnectionLimits { connections_per_address: 1, ..LIMITS });
-        assert_eq!(limiter.enter(address(1), EdgeMs(0)).err(), Some(Turned::AddressConnections));
+        assert_eq!(limiter.enter(address(1), EdgeMs(0)).err(), Some(RejectReason::AddressConnections));
     }
 
     #[test]
@@ -397,11 +397,11 @@ mod tests {
             .iter()
             .map(|text| limiter.enter(ip(text), EdgeMs(0)).expect("place"))
             .collect();
-        assert_eq!(limiter.enter(ip("2001:db8::ffff"), EdgeMs(0)).err(), Some(Turned::AddressRate));
+        assert_eq!(limiter.enter(ip("2001:db8::ffff"), EdgeMs(0)).err(), Some(RejectReason::AddressRate));
         assert!(limiter.enter(ip("2001:db8:0:1::1"), EdgeMs(0)).is_ok());
         let mapped: Vec<_> =
             (0..2).map(|_| limiter.enter(ip("::ffff:198.51.100.9"), EdgeMs(0)).expect("place")).collect();
-        assert_eq!(limiter.enter(address(9), EdgeMs(0)).err(), Some(Turned::AddressRate));
+        assert_eq!(limiter.enter(address(9), EdgeMs(0)).err(), Some(RejectReason::AddressRate));
         drop((places, mapped));
     }
 

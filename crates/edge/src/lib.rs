@@ -79,7 +79,7 @@ use self::{
     bridges::Bridges,
     hub::{
         Hub, HubOptions,
-        run::{Order, Surroundings},
+        run::{Order, HubIo},
     },
     listener::Open,
     shard::{HandshakeThreads, ShardParts},
@@ -298,7 +298,7 @@ pub async fn start(
         control_seeds,
         level,
     };
-    let around = Surroundings {
+    let io = HubIo {
         dialler: dialler.into(),
         bridges: Bridges::new(Arc::clone(&shared), seats),
         inboxes,
@@ -309,7 +309,7 @@ pub async fn start(
         drained: drained_tx,
     };
     let hub = hub_runtime
-        .spawn(health::task("edge_hub", hub::run::run(Hub::new(hub, clock::now()), from_shards, around)));
+        .spawn(health::task("edge_hub", hub::run::run(Hub::new(hub, clock::now()), from_shards, io)));
     for (kind, address) in &listeners {
         tracing::info!(listener = kind.name(), %address, shards, "the edge is listening for MQTT");
     }

@@ -61,7 +61,7 @@ pub(crate) enum ToShard {
     /// The response to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
     /// The responses to [`ToHub::Bundle`].
-    PublishedAll(Vec<(Asker, PublishResult)>),
+    PublishedAll(Vec<(Requester, PublishResult)>),
     /// The response to [`ToHub::Relay`]. Every shard has been sent the pushes up to the message's position.
     Relayed(ConnId, RequestNo, Order),
     /// The response to [`ToHub::Step`] and [`ToHub::AwaitReceipts`], sent after the commit.
@@ -240,7 +240,7 @@ pub(crate) struct DirectPart {
 }
 
 /// A session's request that waits for a response.
-pub(crate) type Asker = (ConnId, RequestNo);
+pub(crate) type Requester = (ConnId, RequestNo);
 
 /// The outcomes of pushes that one member held. There are none if only its Receive Maximum is reported.
 #[derive(Debug)]
@@ -256,7 +256,7 @@ pub(crate) struct ShareReceipts {
 #[derive(Debug, Default)]
 pub(crate) struct BundledPublishes {
     pub(crate) messages: OpenBundle<BundledPublish>,
-    pub(crate) askers: Vec<Asker>,
+    pub(crate) requesters: Vec<Requester>,
     /// A bit for each message that is [chained](fabric_core::mqtt::Incoming::is_chained).
     pub(crate) chained: u64,
     /// The options of the messages, up to the last one that has any.
@@ -268,7 +268,7 @@ pub(crate) struct BundledPublishes {
 impl BundledPublishes {
     /// Returns the number of messages and PUBRELs.
     pub(crate) fn count(&self) -> usize {
-        self.askers.len() + self.pubrels_len()
+        self.requesters.len() + self.pubrels_len()
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -276,7 +276,7 @@ impl BundledPublishes {
     }
 
     fn pubrels_len(&self) -> usize {
-        self.pubrels.as_ref().map_or(0, |all| all.askers.len())
+        self.pubrels.as_ref().map_or(0, |all| all.requesters.len())
     }
 }
 
@@ -286,7 +286,7 @@ pub(crate) struct PubRels {
     /// The terminal that sent the first PUBREL.
     pub(crate) terminal: TerminalId,
     pub(crate) exchanges: Vec<Inbound>,
-    pub(crate) askers: Vec<Asker>,
+    pub(crate) requesters: Vec<Requester>,
 }
 
 /// See [`cluster_proto::link::OwedPush`].
@@ -307,7 +307,7 @@ pub(crate) enum ToHub {
     /// A connection has closed. Its binding, established or pending, ends.
     Closed(Box<ClosedPart>),
     /// An update for the record of a terminal's last connection.
-    Noted(Box<Noted>),
+    ConnectionUpdate(Box<ConnectionUpdate>),
     /// The terminal has sent a new credential in AUTH. `issued_at` is in seconds since the Unix epoch.
     Reauthenticated { conn: ConnId, app: AppId, terminal: TerminalId, issued_at: u64 },
     /// Replicate these subscriptions.
@@ -435,7 +435,7 @@ pub(crate) struct BindAsk {
 
 /// What a shard has seen of a terminal's connection.
 #[derive(Debug)]
-pub(crate) enum Noted {
+pub(crate) enum ConnectionUpdate {
     /// A connection of a registered terminal began, or ended for the cause in `end`.
     Accepted { app: AppId, no: TerminalNo, epoch: Epoch, peer: Peer, issued_at: u64, end: Option<CloseCause> },
     /// A CONNECT was refused.

@@ -22,7 +22,7 @@ use fabric_core::{
 use super::{
     bindings::{Binding, Bindings},
     context::Context,
-    ends::{Ends, Parting},
+    ends::{Ends, CloseFrames},
     events::{Admission, Events},
     link::Link,
     payloads::Payloads,
@@ -156,11 +156,11 @@ pub(super) struct Binder<'a> {
 impl Binder<'_> {
     /// Handles an authenticated CONNECT.
     pub(super) fn connect(&mut self, ask: BindAsk) {
-        let Admission { displaced, parting, ask } = self.events.admit(ask);
+        let Admission { displaced, close_frames, ask } = self.events.admit(ask);
         if let Some(conn) = displaced {
             self.refuse(conn, RefuseReason::Stale);
         }
-        self.part(parting);
+        self.send_close_frames(close_frames);
         if let Some(ask) = ask {
             self.bind(ask, false);
         }
@@ -168,16 +168,16 @@ impl Binder<'_> {
 
     /// Sends the end of a connection, and the next Bind, if they waited for the commit of this event or `Mark`.
     pub(super) fn event_committed(&mut self, seq: u64) {
-        let Some((parting, next)) = self.events.committed(seq) else { return };
-        self.part(Some(parting));
+        let Some((close_frames, next)) = self.events.committed(seq) else { return };
+        self.send_close_frames(Some(close_frames));
         if let Some(ask) = next {
             self.bind(ask, true);
         }
     }
 
-    fn part(&mut self, parting: Option<Parting>) {
-        if let Some(parting) = parting {
-            self.ends.part(&mut self.link.machine, parting);
+    fn send_close_frames(&mut self, close_frames: Option<CloseFrames>) {
+        if let Some(close_frames) = close_frames {
+            self.ends.send_close_frames(&mut self.link.machine, close_frames);
         }
     }
 
@@ -273,13 +273,13 @@ impl Binder<'_> {
         };
         self.binds.last_epoch = self.binds.last_epoch.max(bound.epoch);
         if bind.is_over {
-            self.give_back(bind, &bound);
+            self.release_unused_binding(bind, &bound);
         } else if Some(bound.epoch) <= bind.ended_upto {
             // The terminal was kicked or has connected elsewhere, but this connection may still hold its session.
-            self.give_back(bind, &bound);
+            self.release_unused_binding(bind, &bound);
             self.refuse(conn, RefuseReason::Stale);
         } else if !self.has_place(bind.app, &bind.terminal) {
-            self.give_back(bind, &bound);
+            self.release_unused_binding(bind, &bound);
             self.refuse(conn, RefuseReason::Quota);
         } else {
             self.bound(bind, bound, leftovers);
@@ -325,7 +325,7 @@ impl Binder<'_> {
     }
 
     /// Ends a binding that no connection uses. CONNACK was never sent, so there is no will to publish.
-    fn give_back(&mut self, PendingBind { app, terminal, bind_no, .. }: PendingBind, bound: &Bound) {
+    fn release_unused_binding(&mut self, PendingBind { app, terminal, bind_no, .. }: PendingBind, bound: &Bound) {
         let has_pins = self.link.cluster_has(Feature::RetainedRedelivery);
         let unbind = Unbind {
             app,
@@ -356,7 +356,7 @@ impl Binder<'_> {
     }
 
     /// Handles an order to close a connection that arrives on the delivery stream, and so may overtake its Bound.
-    pub(super) fn shut_out(
+    pub(super) fn handle_deliver_close(
         &mut self,
         (app, terminal): (AppId, &TerminalId),
         epoch: Epoch,
@@ -430,7 +430,7 @@ impl Binder<'_> {
         // Only the Unbind reports that the will is discarded, so the next connection must wait for it.
         let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
-        let parting = Parting {
+        let close_frames = CloseFrames {
             unbound: asked.filter(|_| is_answered).map(|epoch| (epoch, unacknowledged.clone())),
             unbind: binding.map(|Binding { epoch, bind_no, .. }| Unbind {
                 app,
@@ -444,9 +444,9 @@ impl Binder<'_> {
             asked: asked.filter(|_| !is_answered),
             follows_messages: part.has_messages_under_way,
         };
-        let parting =
-            self.events.disconnected((self.link, self.ends), conn, (app, &terminal), cause, parting);
-        self.part(parting);
+        let close_frames =
+            self.events.disconnected((self.link, self.ends), conn, (app, &terminal), cause, close_frames);
+        self.send_close_frames(close_frames);
     }
 }
 

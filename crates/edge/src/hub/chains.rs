@@ -3,7 +3,7 @@
 use cluster_proto::link::{Predecessor, PublishBody, PublishResult};
 use fabric_core::link::Unanswered;
 
-use crate::messages::{Asker, ConnId};
+use crate::messages::{Requester, ConnId};
 
 /// The last message of each connection, by shard and slot. A slot's next connection replaces the entry.
 #[derive(Debug, Default)]
@@ -41,14 +41,14 @@ impl Chains {
     pub(super) fn add_bundle<T>(
         &mut self,
         unanswered: &mut Unanswered<T>,
-        askers: &[Asker],
+        requesters: &[Requester],
         chained: u64,
         seq: u64,
     ) -> Vec<Option<Predecessor>> {
         let mut predecessors = Vec::new();
-        for (index, conn) in among(askers, chained) {
+        for (index, conn) in among(requesters, chained) {
             if let Some(predecessor) = self.add(unanswered, conn, seq, index) {
-                predecessors.reserve(askers.len() - predecessors.len());
+                predecessors.reserve(requesters.len() - predecessors.len());
                 predecessors.resize(usize::from(index), None);
                 predecessors.push(Some(predecessor));
             }
@@ -86,9 +86,9 @@ impl Chains {
 }
 
 /// Returns the indexes and connections of a bundle's `chained` messages.
-pub(super) fn among(askers: &[Asker], chained: u64) -> impl Iterator<Item = (u8, ConnId)> {
+pub(super) fn among(requesters: &[Requester], chained: u64) -> impl Iterator<Item = (u8, ConnId)> {
     (0..u64::BITS as u8)
-        .zip(askers.iter().map(|asker| asker.0))
+        .zip(requesters.iter().map(|requester| requester.0))
         .filter(move |(index, _)| chained >> *index & 1 == 1)
 }
 
@@ -119,9 +119,9 @@ mod tests {
     #[test]
     fn a_message_names_the_previous_one_of_its_connection_until_that_is_answered() {
         let (mut chains, mut unanswered) = (Chains::default(), Unanswered::default());
-        let askers = [0, 1, 0, 1].map(|slot| (conn(slot, 1), RequestNo(1)));
+        let requesters = [0, 1, 0, 1].map(|slot| (conn(slot, 1), RequestNo(1)));
         let in_bundle = Some(Predecessor { distance: 0, index: 0 });
-        assert_eq!(chains.add_bundle(&mut unanswered, &askers, 0b0101, 1), [None, None, in_bundle]);
+        assert_eq!(chains.add_bundle(&mut unanswered, &requesters, 0b0101, 1), [None, None, in_bundle]);
         unanswered.push(1, ());
         assert_eq!(
             chains.add(&mut unanswered, conn(0, 1), 3, 0),

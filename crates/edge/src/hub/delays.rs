@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{EdgeMs, link::PublishResult};
 
 use super::ports::Ports;
-use crate::messages::{Asker, ConnId, ToShard};
+use crate::messages::{Requester, ConnId, ToShard};
 
 #[derive(Debug, Default)]
 pub(super) struct Delays {
@@ -24,7 +24,7 @@ type End = (EdgeMs, u64);
 #[derive(Debug)]
 struct DelayedResults {
     end: End,
-    answers: Vec<(Asker, PublishResult)>,
+    answers: Vec<(Requester, PublishResult)>,
 }
 
 impl Delays {
@@ -51,9 +51,9 @@ impl Delays {
 
     /// Keeps a response if its connection is delayed, and returns whether it did.
     #[inline]
-    pub(super) fn hold(&mut self, asker: Asker, result: PublishResult) -> bool {
+    pub(super) fn hold(&mut self, requester: Requester, result: PublishResult) -> bool {
         !self.held.is_empty()
-            && self.held.get_mut(&asker.0).map(|held| held.answers.push((asker, result))).is_some()
+            && self.held.get_mut(&requester.0).map(|held| held.answers.push((requester, result))).is_some()
     }
 
     pub(super) fn next_end_ms(&self) -> EdgeMs {

@@ -21,7 +21,7 @@ use fabric_core::link::EdgeLink;
 
 /// The frames that report the end of a connection to the leader.
 #[derive(Debug)]
-pub(super) struct Parting {
+pub(super) struct CloseFrames {
     /// The Unbound to send at once, if the leader ordered the close and waits for it.
     pub(super) unbound: Option<(Epoch, Option<Vec<Unacknowledged>>)>,
     /// `None` if another connection of this edge has taken the binding, or there never was one.
@@ -65,7 +65,7 @@ impl Ends {
         self.asked.get_mut(&epoch).map(|asked| *asked = true).is_some()
     }
 
-    pub(super) fn part(&mut self, link: &mut EdgeLink, Parting { unbound, unbind, asked, .. }: Parting) {
+    pub(super) fn send_close_frames(&mut self, link: &mut EdgeLink, CloseFrames { unbound, unbind, asked, .. }: CloseFrames) {
         if let Some((epoch, unacknowledged)) = unbound {
             link.unbound(epoch, unacknowledged);
         }

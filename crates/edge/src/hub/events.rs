@@ -15,7 +15,7 @@ use cluster_proto::{
 use fabric_core::{link::EdgeLink, mqtt::CloseCause};
 
 use super::{
-    ends::{Ends, Parting},
+    ends::{Ends, CloseFrames},
     link::Link,
 };
 use crate::messages::{BindAsk, ConnId};
@@ -30,7 +30,7 @@ pub(super) struct Events {
     /// The uncommitted items by sequence number. A disconnect event stores its terminal.
     waiting: foldhash::HashMap<u64, Option<(AppId, TerminalId)>>,
     /// The reports that wait for the commit of a disconnect event or `Mark`, with its sequence number.
-    partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
+    held_close_frames: HashMap<(AppId, TerminalId), (u64, CloseFrames)>,
     /// The Binds that wait behind an uncommitted disconnect event.
     binds: HashMap<(AppId, TerminalId), BindAsk>,
 }
@@ -41,7 +41,7 @@ pub(super) struct Admission {
     /// An older connection whose Bind waited, and must be refused.
     pub(super) displaced: Option<ConnId>,
     /// The end of the terminal's previous connection, to be sent now.
-    pub(super) parting: Option<Parting>,
+    pub(super) close_frames: Option<CloseFrames>,
     /// The Bind, unless it waits for the commit of the previous connection's messages.
     pub(super) ask: Option<BindAsk>,
 }
@@ -75,47 +75,47 @@ impl Events {
         }
     }
 
-    /// Sends a disconnect event or `Mark` if one is needed, and holds `parting` until its commit. Returns a `Parting`
-    /// to send now: this one if it need not wait, or an earlier one that it replaces.
+    /// Sends a disconnect event or `Mark` if one is needed, and holds `close_frames` until its commit. Returns a
+    /// `CloseFrames` to send now: this one if it need not wait, or an earlier one that it replaces.
     pub(super) fn disconnected(
         &mut self,
         (link, ends): (&mut Link, &mut Ends),
         conn: ConnId,
         (app, terminal): (AppId, &TerminalId),
         cause: CloseCause,
-        parting: Parting,
-    ) -> Option<Parting> {
+        close_frames: CloseFrames,
+    ) -> Option<CloseFrames> {
         let epoch = if self.begun.is_empty() { None } else { self.begun.remove(&conn) };
-        let is_bound = parting.unbind.is_some();
+        let is_bound = close_frames.unbind.is_some();
         let body = if epoch.is_some() || (is_bound && link.shared.wants_connections(app)) {
             PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
-        } else if is_bound && parting.follows_messages && link.shared.cluster_has(Feature::MessageOrder) {
+        } else if is_bound && close_frames.follows_messages && link.shared.cluster_has(Feature::MessageOrder) {
             PublishBody::Mark
         } else {
-            return Some(parting);
+            return Some(close_frames);
         };
         let seq = send(&mut link.machine, terminal, body);
         self.waiting.insert(seq, Some((app, terminal.clone())));
-        let Some(unbind) = &parting.unbind else { return Some(parting) };
+        let Some(unbind) = &close_frames.unbind else { return Some(close_frames) };
         ends.announce(unbind.epoch);
-        self.partings.insert((app, terminal.clone()), (seq, parting)).map(|(_, earlier)| earlier)
+        self.held_close_frames.insert((app, terminal.clone()), (seq, close_frames)).map(|(_, earlier)| earlier)
     }
 
     /// Decides whether a Bind must wait. The lane orders the events of a terminal that reconnects to this edge, but its
     /// Bind must not overtake its Unbind, or a discarded will would be published.
     pub(super) fn admit(&mut self, ask: BindAsk) -> Admission {
-        if self.partings.is_empty() {
+        if self.held_close_frames.is_empty() {
             return Admission { ask: Some(ask), ..Admission::default() };
         }
         let whose = (ask.app, ask.terminal.clone());
         let displaced = self.binds.remove(&whose).map(|older| older.conn);
-        if self.partings.get(&whose).is_some_and(|(_, parting)| parting.follows_messages) {
+        if self.held_close_frames.get(&whose).is_some_and(|(_, close_frames)| close_frames.follows_messages) {
             self.binds.insert(whose, ask);
             return Admission { displaced, ..Admission::default() };
         }
         Admission {
             displaced,
-            parting: self.partings.remove(&whose).map(|(_, parting)| parting),
+            close_frames: self.held_close_frames.remove(&whose).map(|(_, close_frames)| close_frames),
             ask: Some(ask),
         }
     }
@@ -130,12 +130,12 @@ impl Events {
         }
     }
 
-    /// Returns the `Parting` that waited for the commit of this item, and any Bind that waited behind it.
-    pub(super) fn committed(&mut self, seq: u64) -> Option<(Parting, Option<BindAsk>)> {
+    /// Returns the `CloseFrames` that waited for the commit of this item, and any Bind that waited behind it.
+    pub(super) fn committed(&mut self, seq: u64) -> Option<(CloseFrames, Option<BindAsk>)> {
         let whose = self.waiting.remove(&seq)??;
-        self.partings.get(&whose).filter(|(awaited, _)| *awaited == seq)?;
-        let (_, parting) = self.partings.remove(&whose)?;
-        Some((parting, self.binds.remove(&whose)))
+        self.held_close_frames.get(&whose).filter(|(awaited, _)| *awaited == seq)?;
+        let (_, close_frames) = self.held_close_frames.remove(&whose)?;
+        Some((close_frames, self.binds.remove(&whose)))
     }
 }
 

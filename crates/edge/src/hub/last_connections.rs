@@ -12,7 +12,7 @@ use fabric_core::{
 };
 
 use super::{context::Context, events, link::Link};
-use crate::{messages::Noted, metrics};
+use crate::{messages::ConnectionUpdate, metrics};
 
 /// The maximum number of connections in one report.
 const CONNECTIONS_MAX: usize = 5_000;
@@ -33,13 +33,13 @@ impl Default for Unreported {
 }
 
 impl Unreported {
-    pub(super) fn note(&mut self, cx: &Context, link: &Link, noted: Noted) {
+    pub(super) fn note(&mut self, cx: &Context, link: &Link, update: ConnectionUpdate) {
         if link.group_level().is_some_and(|level| !level.has(Feature::LastConnections)) {
             return;
         }
         let at_ms = cx.now_ms.0;
-        match noted {
-            Noted::Accepted { app, no, epoch, peer, issued_at, end } => {
+        match update {
+            ConnectionUpdate::Accepted { app, no, epoch, peer, issued_at, end } => {
                 let connection = Connection {
                     epoch,
                     peer,
@@ -52,7 +52,7 @@ impl Unreported {
                     metrics::record_dropped("connection");
                 }
             }
-            Noted::Refused { app, terminal, peer, cause, is_proven } => {
+            ConnectionUpdate::Refused { app, terminal, peer, cause, is_proven } => {
                 let refusal = Refusal { at_ms, peer, why: why_refused(cause), is_proven };
                 if !self.refusals.add(is_proven, app, terminal, refusal) {
                     metrics::record_dropped("refusal");

@@ -235,7 +235,7 @@ impl Linked {
                 }
                 self.binder(cx).closed(*part);
             }
-            ToHub::Noted(noted) => self.unreported.note(cx, &self.link, *noted),
+            ToHub::ConnectionUpdate(update) => self.unreported.note(cx, &self.link, *update),
             ToHub::Reauthenticated { conn, app, terminal, issued_at } => {
                 self.bindings.reauthenticate(app, &terminal, conn, issued_at);
             }
@@ -412,7 +412,7 @@ impl Linked {
                 cx.ports.push_all(|| ToShard::Revoked(app, terminal.clone(), until));
             }
             Deliver::Close(app, terminal, epoch, reason) => {
-                self.binder(cx).shut_out((app, &terminal), epoch, reason);
+                self.binder(cx).handle_deliver_close((app, &terminal), epoch, reason);
             }
             Deliver::Transient(order, transient) => transients::receive(cx, &self.bindings, transient, order),
             Deliver::Relayed(order, answer) => {

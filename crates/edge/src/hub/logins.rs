@@ -71,9 +71,9 @@ impl LoginAsks {
 
     /// Handles the response to a login request. Returns `answer` if it belongs to another kind of request.
     pub(super) fn answered(&mut self, request: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
-        let Some(asker) = self.under_way.remove(&request) else { return Some(answer) };
+        let Some(requester) = self.under_way.remove(&request) else { return Some(answer) };
         // The login may have timed out.
-        let _ = asker.send(match answer {
+        let _ = requester.send(match answer {
             SessionAnswer::Reply(SessionReplyBody::Login(answer)) => Ok(*answer),
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
             _ => Err(RefuseReason::Unavailable),
@@ -83,8 +83,8 @@ impl LoginAsks {
 }
 
 fn apply(cx: &mut Context, logins: Logins, options: &OptionsByStep, apps: Vec<(AppId, String)>) {
-    if let Some(ruled_anew) = cx.shared.logins.follow(logins, options, apps).map(Arc::new) {
-        cx.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&ruled_anew)));
+    if let Some(apps_with_new_rules) = cx.shared.logins.follow(logins, options, apps).map(Arc::new) {
+        cx.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&apps_with_new_rules)));
     }
 }
 

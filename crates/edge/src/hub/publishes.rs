@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     codec::Outgoing,
-    messages::{Asker, BundledPublishes, ConnId, PubRels, ToHub, ToShard, Untracked},
+    messages::{Requester, BundledPublishes, ConnId, PubRels, ToHub, ToShard, Untracked},
     metrics as names,
 };
 
@@ -61,7 +61,7 @@ enum PendingKind {
     /// A PUBLISH or PUBREL whose session waits for the response.
     Single(RequestNo),
     /// A bundle of messages or of PUBRELs, for which sessions on the shard of `conn` wait.
-    Bundle(Askers),
+    Bundle(BundleRequesters),
     /// A QoS 0 message for the log.
     Relay(RequestNo, Box<Untracked>),
     /// A retained QoS 0 message, below level 8. It has no response, but later requests wait for it in `Retains`.
@@ -78,21 +78,21 @@ enum PendingKind {
 
 /// The session requests that wait for the messages of a bundle.
 #[derive(Debug)]
-struct Askers {
-    all: Vec<Asker>,
+struct BundleRequesters {
+    all: Vec<Requester>,
     /// One bit per entry of `all`, set once it has been answered.
     answered: u64,
 }
 
-impl Askers {
+impl BundleRequesters {
     /// Returns the responses for the unanswered requests, except those in the `deferred` bit mask.
-    fn answer(&mut self, result: PublishResult, deferred: u64) -> Vec<(Asker, PublishResult)> {
+    fn answer(&mut self, result: PublishResult, deferred: u64) -> Vec<(Requester, PublishResult)> {
         let skipped = self.answered | deferred;
         self.answered |= !deferred;
         let mut answers = Vec::with_capacity(self.all.len());
-        for (index, asker) in self.all.iter().enumerate().filter(|(index, _)| skipped >> index & 1 == 0) {
+        for (index, requester) in self.all.iter().enumerate().filter(|(index, _)| skipped >> index & 1 == 0) {
             answers.push((
-                *asker,
+                *requester,
                 if let Ok(PublishOutcome::Each(each)) = result { each.get(index) } else { result },
             ));
         }
@@ -101,10 +101,10 @@ impl Askers {
 }
 
 /// Sends responses to the shard of `conn`, except those whose connections are delayed.
-fn respond(cx: &mut Context, chains: &mut Chains, conn: ConnId, mut answers: Vec<(Asker, PublishResult)>) {
-    answers.retain(|(asker, result)| {
-        chains.answered(asker.0, *result);
-        !cx.delays.hold(*asker, *result)
+fn respond(cx: &mut Context, chains: &mut Chains, conn: ConnId, mut answers: Vec<(Requester, PublishResult)>) {
+    answers.retain(|(requester, result)| {
+        chains.answered(requester.0, *result);
+        !cx.delays.hold(*requester, *result)
     });
     cx.respond(conn, ToShard::PublishedAll(answers));
 }
@@ -182,10 +182,10 @@ impl Publishes {
 
     /// Responds to the messages of a bundle that are not `deferred`. The bundle stays in its lane.
     pub(super) fn answer_some(&mut self, cx: &mut Context, seq: u64, result: PublishResult, deferred: u64) {
-        if let Some(PendingPublish { conn, kind: PendingKind::Bundle(askers), .. }) =
+        if let Some(PendingPublish { conn, kind: PendingKind::Bundle(requesters), .. }) =
             self.pending.get_mut(seq)
         {
-            respond(cx, &mut self.chains, *conn, askers.answer(result, deferred));
+            respond(cx, &mut self.chains, *conn, requesters.answer(result, deferred));
         }
     }
 
@@ -193,8 +193,8 @@ impl Publishes {
     pub(super) fn delay(&mut self, cx: &mut Context, seq: u64, messages: u64, ms: u16) {
         let until_ms = cx.now_ms + u64::from(ms);
         match self.pending.get_mut(seq) {
-            Some(PendingPublish { kind: PendingKind::Bundle(askers), .. }) => {
-                let named = askers.all.iter().enumerate().filter(|(index, _)| messages >> index & 1 == 1);
+            Some(PendingPublish { kind: PendingKind::Bundle(requesters), .. }) => {
+                let named = requesters.all.iter().enumerate().filter(|(index, _)| messages >> index & 1 == 1);
                 named.for_each(|(_, (conn, _))| cx.delays.begin(*conn, until_ms));
             }
             Some(pending) => cx.delays.begin(pending.conn, until_ms),
@@ -256,11 +256,11 @@ impl Publisher<'_> {
     pub(super) fn publish_bundle(&mut self, mut all: BundledPublishes) {
         let pubrels = all.pubrels.take();
         self.publish_messages(all);
-        if let Some(PubRels { terminal, exchanges, askers }) = pubrels
-            && let Some(&(conn, _)) = askers.first()
+        if let Some(PubRels { terminal, exchanges, requesters }) = pubrels
+            && let Some(&(conn, _)) = requesters.first()
         {
-            self.state.bundled += askers.len() - 1;
-            let kind = PendingKind::Bundle(Askers { all: askers, answered: 0 });
+            self.state.bundled += requesters.len() - 1;
+            let kind = PendingKind::Bundle(BundleRequesters { all: requesters, answered: 0 });
             self.push_anyway(
                 PendingPublish { conn, kind, size: 0 },
                 terminal,
@@ -272,31 +272,31 @@ impl Publisher<'_> {
     /// Sends a bundle, or refuses all of it if the lane is already full. So one bundle may exceed the limits.
     fn publish_messages(
         &mut self,
-        BundledPublishes { messages, askers, chained, options, .. }: BundledPublishes,
+        BundledPublishes { messages, requesters, chained, options, .. }: BundledPublishes,
     ) {
         let bundle = messages.close();
-        let (Some(&(conn, _)), Some(first)) = (askers.first(), bundle.heads().next()) else { return };
+        let (Some(&(conn, _)), Some(first)) = (requesters.first(), bundle.heads().next()) else { return };
         let terminal = first.terminal.clone();
-        let mut askers = Askers { all: askers, answered: 0 };
+        let mut requesters = BundleRequesters { all: requesters, answered: 0 };
         let chained = if self.has_chains() { chained } else { 0 };
         let is_full = self.state.messages() >= PUBLISHES_MAX || self.state.bytes >= PUBLISHES_LEN_MAX;
         let Publishes { pending, chains, bytes, bundled, .. } = &mut *self.state;
         if is_full {
-            chains::among(&askers.all, chained).for_each(|(_, conn)| chains.refuse(conn));
-            return respond(self.cx, chains, conn, askers.answer(Err(RefuseReason::Quota), 0));
+            chains::among(&requesters.all, chained).for_each(|(_, conn)| chains.refuse(conn));
+            return respond(self.cx, chains, conn, requesters.answer(Err(RefuseReason::Quota), 0));
         }
         let size = bundle.size();
         let seq = self.link.machine.publish_anyway(|seq| {
-            let predecessors = chains.add_bundle(pending, &askers.all, chained, seq);
+            let predecessors = chains.add_bundle(pending, &requesters.all, chained, seq);
             let body = match predecessors.is_empty() && options.is_empty() {
                 true => PublishBody::Bundle(bundle),
                 false => PublishBody::BundleWith(bundle, predecessors, options),
             };
             Publish { seq, terminal, body }
         });
-        *bundled += askers.all.len() - 1;
+        *bundled += requesters.all.len() - 1;
         *bytes += size;
-        pending.push(seq, PendingPublish { conn, kind: PendingKind::Bundle(askers), size });
+        pending.push(seq, PendingPublish { conn, kind: PendingKind::Bundle(requesters), size });
     }
 
     pub(super) fn relay(
@@ -446,9 +446,9 @@ impl Publisher<'_> {
         match kind {
             PendingKind::Single(request) if self.cx.delays.hold((conn, request), result) => {}
             PendingKind::Single(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
-            PendingKind::Bundle(mut askers) => {
-                self.state.bundled -= askers.all.len() - 1;
-                respond(self.cx, &mut self.state.chains, conn, askers.answer(result, 0));
+            PendingKind::Bundle(mut requesters) => {
+                self.state.bundled -= requesters.all.len() - 1;
+                respond(self.cx, &mut self.state.chains, conn, requesters.answer(result, 0));
             }
             PendingKind::RetainedLeft => return Some(self.state.retains.end(conn)),
             PendingKind::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
@@ -511,10 +511,10 @@ mod tests {
 
     #[test]
     fn a_message_that_was_refused_early_is_not_acknowledged_with_the_rest_of_its_bundle() {
-        let mut askers =
-            Askers { all: (0..3).map(|serial| (conn(serial), RequestNo(1))).collect(), answered: 0 };
+        let mut requesters =
+            BundleRequesters { all: (0..3).map(|serial| (conn(serial), RequestNo(1))).collect(), answered: 0 };
         let mut answer = |result, deferred| {
-            let all = askers.answer(Ok(result), deferred);
+            let all = requesters.answer(Ok(result), deferred);
             all.iter().map(|((conn, _), result)| (conn.serial, result.is_ok())).collect::<Vec<_>>()
         };
         let mut each = cluster_proto::link::BundleResults::default();

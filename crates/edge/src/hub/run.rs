@@ -44,7 +44,7 @@ pub(crate) enum Order {
 }
 
 /// The channels and threads that the hub works with.
-pub(crate) struct Surroundings {
+pub(crate) struct HubIo {
     pub(crate) dialler: Dialler,
     pub(crate) bridges: Bridges,
     pub(crate) inboxes: Vec<mpsc::Sender<Vec<ToShard>>>,
@@ -57,7 +57,7 @@ pub(crate) struct Surroundings {
 
 struct Driver {
     hub: Hub,
-    around: Surroundings,
+    io: HubIo,
     inputs: Inputs,
     dialling: Option<JoinHandle<anyhow::Result<LinkStreams>>>,
     /// The callers that wait for [`Action::Left`] and [`Action::Exit`].
@@ -73,10 +73,10 @@ struct Inputs {
 }
 
 /// Runs the hub until it is stopped or has drained, and then stops the shards.
-pub(crate) async fn run(hub: Hub, shards: mpsc::Receiver<Vec<ToHub>>, around: Surroundings) {
+pub(crate) async fn run(hub: Hub, shards: mpsc::Receiver<Vec<ToHub>>, io: HubIo) {
     let inputs = Inputs { shards, streams: None };
     let mut driver =
-        Driver { hub, around, inputs, dialling: None, on_left: None, on_exit: None, actions: Vec::new() };
+        Driver { hub, io, inputs, dialling: None, on_left: None, on_exit: None, actions: Vec::new() };
     while let Some(event) = driver.next_event().await {
         driver.hub.turn(clock::now(), event, &mut driver.inputs);
         let goes_on = driver.carry_out();
@@ -88,7 +88,7 @@ pub(crate) async fn run(hub: Hub, shards: mpsc::Receiver<Vec<ToHub>>, around: Su
     driver.hub.stop_shards();
     driver.flush();
     while let Some(shard) = driver.hub.blocked_shard() {
-        room(driver.around.inboxes.get(shard)).await;
+        room(driver.io.inboxes.get(shard)).await;
         driver.flush();
     }
 }
@@ -99,7 +99,7 @@ impl Driver {
         let now_ms = clock::now_ms();
         let may_deliver = self.hub.may_deliver(now_ms);
         let wait = Duration::from_millis(self.hub.deadline_ms().ms_since(now_ms).min(WAIT_MAX_MS));
-        let blocked = self.hub.blocked_shard().and_then(|shard| self.around.inboxes.get(shard));
+        let blocked = self.hub.blocked_shard().and_then(|shard| self.io.inboxes.get(shard));
         let (control, frames, delivers) = match &mut self.inputs.streams {
             Some(LinkStreams { heard, frames, delivers, .. }) => (Some(heard), Some(frames), Some(delivers)),
             None => (None, None, None),
@@ -107,15 +107,15 @@ impl Driver {
         tokio::select! {
             frame = recv(control) => Some(Event::Control(frame)),
             Some(batch) = self.inputs.shards.recv() => Some(Event::Shards(batch)),
-            Some(question) = self.around.questions.recv() => Some(Event::Login(question)),
-            Some(forward) = self.around.forwards.recv() => Some(Event::Inbox(forward)),
+            Some(question) = self.io.questions.recv() => Some(Event::Login(question)),
+            Some(forward) = self.io.forwards.recv() => Some(Event::Inbox(forward)),
             frame = recv(frames) => Some(Event::Frame(frame)),
             frame = recv(delivers), if may_deliver => Some(Event::Deliver(frame)),
             streams = dialled(&mut self.dialling) => {
                 self.inputs.streams = streams;
                 Some(Event::Dialled(self.inputs.streams.as_ref().map(|streams| streams.level)))
             }
-            order = self.around.orders.recv() => self.order(order?),
+            order = self.io.orders.recv() => self.order(order?),
             () = room(blocked) => Some(Event::Wake),
             () = sleep(wait) => Some(Event::Wake),
         }
@@ -129,7 +129,7 @@ impl Driver {
             }
             Order::Drain(done) => {
                 self.on_exit = Some(done);
-                self.hub.report_bridges(self.around.bridges.reports(), Vec::new());
+                self.hub.report_bridges(self.io.bridges.reports(), Vec::new());
                 Some(Event::Drain)
             }
             Order::Seeds(seeds) => Some(Event::Seeds(seeds)),
@@ -156,7 +156,7 @@ impl Driver {
     }
 
     fn perform(&mut self, action: Action) {
-        let Surroundings { dialler, bridges, ready, drained, .. } = &mut self.around;
+        let HubIo { dialler, bridges, ready, drained, .. } = &mut self.io;
         match action {
             Action::Send(frame) => self.inputs.send(frame),
             Action::Dial(address) => {
@@ -190,7 +190,7 @@ impl Driver {
     }
 
     fn flush(&mut self) {
-        self.hub.flush(|shard, batch| match self.around.inboxes[usize::from(shard)].try_reserve() {
+        self.hub.flush(|shard, batch| match self.io.inboxes[usize::from(shard)].try_reserve() {
             Ok(permit) => permit.send(std::mem::take(batch)),
             Err(TrySendError::Full(())) => {}
             // The shard has ended, because the edge is shutting down.

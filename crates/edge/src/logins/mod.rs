@@ -25,7 +25,7 @@ use std::{
 use arc_swap::{ArcSwap, Guard};
 use cluster_proto::{
     AppId,
-    login::{Logins as Told, OptionsByStep, RevocationList, TopicRule},
+    login::{Logins as LoginSettings, OptionsByStep, RevocationList, TopicRule},
     rows::Attributes,
 };
 use fabric_core::mqtt::{Grant, rules};
@@ -83,14 +83,14 @@ impl Logins {
     /// Replaces the policy. Returns the apps whose rules changed, or `None` if no open connection can be affected.
     pub(crate) fn follow(
         &self,
-        told: Told,
+        settings: LoginSettings,
         options: &OptionsByStep,
         apps: Vec<(AppId, String)>,
     ) -> Option<HashSet<AppId>> {
         let old = self.policy.load_full();
-        let ids: Vec<_> = told.steps.iter().map(|step| step.id).collect();
-        let chain = old.chain.with(told.steps, options, apps);
-        let new = Arc::new(Policy { chain, rules: told.rules.into_iter().collect(), revoked: told.revoked });
+        let ids: Vec<_> = settings.steps.iter().map(|step| step.id).collect();
+        let chain = old.chain.with(settings.steps, options, apps);
+        let new = Arc::new(Policy { chain, rules: settings.rules.into_iter().collect(), revoked: settings.revoked });
         let apps = old.rules.keys().chain(new.rules.keys()).copied();
         let changed: HashSet<_> = apps.filter(|app| old.rules.get(app) != new.rules.get(app)).collect();
         let concerns =

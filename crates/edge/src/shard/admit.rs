@@ -16,11 +16,11 @@ use crate::{
 };
 
 /// The limit on concurrent attribute lookups after a change of the ACL rules.
-const RULED_TOGETHER_MAX: usize = 128;
+const ACL_LOOKUPS_MAX: usize = 128;
 
 /// The connections to which changed ACL rules have not been applied yet.
 #[derive(Debug, Default)]
-pub(super) struct Unruled {
+pub(super) struct PendingAclUpdates {
     slots: BTreeSet<u32>,
     under_way: usize,
 }
@@ -132,20 +132,20 @@ impl<T: Transport> Shard<T> {
         }
         let Some(conn) = self.conn_id(slot) else { return };
         match self.shared.logins.begin(Job { conn, purpose, attempt, otherwise: own }) {
-            Ok(()) => self.unruled.under_way += usize::from(purpose == Purpose::Rules),
+            Ok(()) => self.pending_acl.under_way += usize::from(purpose == Purpose::Rules),
             Err(_) => self.conclude(slot, purpose, Err(AuthRefusal::Busy)),
         }
     }
 
     pub(super) fn decided(&mut self, Decided { job, generation, result, attribution }: Decided) {
         let Job { conn, purpose, attempt, otherwise } = job;
-        self.unruled.under_way -= usize::from(purpose == Purpose::Rules);
+        self.pending_acl.under_way -= usize::from(purpose == Purpose::Rules);
         if self.connection(conn.slot, conn.serial).is_some_and(|connection| !connection.session.is_closed()) {
             let serial = result.as_ref().ok().and_then(|grant| grant.login.as_ref()?.serial);
             let is_current = self.shared.logins.generation.holds(generation, serial);
             match purpose {
                 Purpose::Rules if !is_current || otherwise.as_ref().ok() != self.grant_of(conn.slot) => {
-                    self.unruled.slots.insert(conn.slot);
+                    self.pending_acl.slots.insert(conn.slot);
                 }
                 _ if !is_current => self.decide(conn.slot, purpose, attempt, otherwise),
                 _ => {
@@ -160,7 +160,7 @@ impl<T: Transport> Shard<T> {
                 }
             }
         }
-        self.rule_some();
+        self.apply_pending_acls();
     }
 
     fn conclude(&mut self, slot: u32, purpose: Purpose, result: Result<Grant, AuthRefusal>) {
@@ -192,8 +192,8 @@ impl<T: Transport> Shard<T> {
                     session.set_permissions(at, grant.permissions, out)
                 });
             }
-            (Purpose::Rules, Err(AuthRefusal::NotAuthorized | AuthRefusal::Denied(_))) => self.shut_out(slot),
-            (Purpose::Rules, Err(_)) => drop(self.unruled.slots.insert(slot)),
+            (Purpose::Rules, Err(AuthRefusal::NotAuthorized | AuthRefusal::Denied(_))) => self.close_revoked(slot),
+            (Purpose::Rules, Err(_)) => drop(self.pending_acl.slots.insert(slot)),
         }
     }
 
@@ -222,20 +222,20 @@ impl<T: Transport> Shard<T> {
 
     // ------------------------------------------------------------ existing connections
 
-    pub(super) fn logins_changed(&mut self, ruled_anew: &HashSet<AppId>) {
+    pub(super) fn logins_changed(&mut self, apps_with_new_rules: &HashSet<AppId>) {
         let policy = self.shared.logins.policy();
         for slot in self.slots() {
             let Some(grant) = self.grant_of(slot) else { continue };
             let has_lost_step =
                 grant.login.as_ref().is_some_and(|login| policy.chain.ids().all(|id| id != login.step));
             if has_lost_step || policy.is_revoked(self.shown(slot)) {
-                self.shut_out(slot);
-            } else if ruled_anew.contains(&grant.app) && grant.permissions.follows_rules() {
+                self.close_revoked(slot);
+            } else if apps_with_new_rules.contains(&grant.app) && grant.permissions.follows_rules() {
                 self.with_session(slot, |session, _, _| session.await_permissions());
-                self.unruled.slots.insert(slot);
+                self.pending_acl.slots.insert(slot);
             }
         }
-        self.rule_some();
+        self.apply_pending_acls();
     }
 
     pub(super) fn attributes_changed(&mut self, no: TerminalNo, attributes: &Attributes) {
@@ -252,7 +252,7 @@ impl<T: Transport> Shard<T> {
     /// Reloads the terminal's attributes at the next tick. Called where the connection may have missed a change.
     pub(super) fn recheck_attributes(&mut self, slot: u32) {
         if self.grant_of(slot).is_some_and(|grant| self.shared.logins.policy().needs_attributes(grant)) {
-            self.unruled.slots.insert(slot);
+            self.pending_acl.slots.insert(slot);
         }
     }
 
@@ -261,25 +261,25 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             let serial = self.grant_of(slot).and_then(|grant| grant.login.as_ref()?.serial);
             if serial.is_some_and(|serial| serials.is_none_or(|serials| serials.contains(&serial))) {
-                self.shut_out(slot);
+                self.close_revoked(slot);
             }
         }
     }
 
     /// Applies changed ACL rules to more connections. Also called on every tick, in case the login worker was full.
-    pub(super) fn rule_some(&mut self) {
-        while self.unruled.under_way < RULED_TOGETHER_MAX
-            && let Some(slot) = self.unruled.slots.pop_first()
+    pub(super) fn apply_pending_acls(&mut self) {
+        while self.pending_acl.under_way < ACL_LOOKUPS_MAX
+            && let Some(slot) = self.pending_acl.slots.pop_first()
         {
             let Some(grant) = self.grant_of(slot).cloned() else { continue };
             self.decide(slot, Purpose::Rules, None, Ok(grant));
-            if self.unruled.slots.contains(&slot) {
+            if self.pending_acl.slots.contains(&slot) {
                 return;
             }
         }
     }
 
-    pub(super) fn shut_out(&mut self, slot: u32) {
+    pub(super) fn close_revoked(&mut self, slot: u32) {
         let cause = CloseCause::Unbound(UnbindReason::Revoked);
         self.with_session(slot, |session, _, out| session.close(cause, out));
     }

@@ -10,7 +10,7 @@ use super::{Shard, Transport, burst::Transient};
 use crate::{
     clock::Now,
     messages::{
-        Asker, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardDelivery, ShardReport, ToHub,
+        Requester, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardDelivery, ShardReport, ToHub,
         ToShard,
     },
 };
@@ -83,7 +83,7 @@ impl<T: Transport> Shard<T> {
             }
             ToShard::CloseAll(cause) => self.close_all(cause),
             ToShard::Decided(decided) => self.decided(*decided),
-            ToShard::LoginsChanged(ruled_anew) => self.logins_changed(&ruled_anew),
+            ToShard::LoginsChanged(apps_with_new_rules) => self.logins_changed(&apps_with_new_rules),
             ToShard::UsersVoided(serials) => self.users_voided(serials.as_deref()),
             ToShard::Attributes(no, attributes) => self.attributes_changed(no, &attributes),
             ToShard::KeyRetired => self.key_retired(),
@@ -154,7 +154,7 @@ impl<T: Transport> Shard<T> {
             }
             self.with_session(conn.slot, |session, at, out| session.resume_retained(at, retained, out));
         }
-        self.read_on(conn.slot);
+        self.resume_reading(conn.slot);
     }
 
     fn changed(&mut self, conn: ConnId, request: RequestNo, result: Result<Changed, RefuseReason>) {
@@ -165,7 +165,7 @@ impl<T: Transport> Shard<T> {
             self.set_number(conn, no);
         }
         self.with_session(conn.slot, |session, at, out| session.handle_changed(at, request, result, out));
-        self.read_on(conn.slot);
+        self.resume_reading(conn.slot);
     }
 
     fn filters_confirmed(&mut self, conn: ConnId, request: RequestNo) {
@@ -173,7 +173,7 @@ impl<T: Transport> Shard<T> {
             self.with_session(conn.slot, |session, at, out| {
                 session.handle_filters_confirmed(at, request, out)
             });
-            self.read_on(conn.slot);
+            self.resume_reading(conn.slot);
         }
     }
 
@@ -225,7 +225,7 @@ impl<T: Transport> Shard<T> {
         self.published_all(&[((conn, request), Ok(PublishOutcome::Accepted))]);
     }
 
-    fn published_all(&mut self, answers: &[(Asker, PublishResult)]) {
+    fn published_all(&mut self, answers: &[(Requester, PublishResult)]) {
         for of_conn in answers.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
             let ((conn, _), _) = of_conn[0];
             for &((_, request), result) in of_conn {
@@ -238,7 +238,7 @@ impl<T: Transport> Shard<T> {
                 self.deliver_burst();
             }
             if self.connection(conn.slot, conn.serial).is_some() {
-                self.read_on(conn.slot);
+                self.resume_reading(conn.slot);
                 self.deliver_burst();
             }
         }
@@ -339,7 +339,7 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             let grant = self.connections[slot as usize].session.grant();
             if grant.and_then(|grant| grant.signed_by).is_some_and(|key| !left.contains(&key)) {
-                self.shut_out(slot);
+                self.close_revoked(slot);
             }
         }
     }

@@ -47,11 +47,11 @@ impl<T: Transport> Shard<T> {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         let serial = connection.serial;
         if connection.last_reads.is_some() && connection.session.is_live() {
-            return self.hear_out(slot, serial);
+            return self.read_after_takeover(slot, serial);
         }
         if connection.is_paused_by_output && !connection.is_output_full() {
             connection.is_paused_by_output = false;
-            self.read_on(slot);
+            self.resume_reading(slot);
         }
         let Some(connection) = self.connection(slot, serial) else { return };
         match connection.readiness() {
@@ -229,7 +229,7 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Resumes decoding and reading after a pause, if the connection may continue.
-    pub(super) fn read_on(&mut self, slot: u32) {
+    pub(super) fn resume_reading(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.may_decode() {
             connection.is_paused_by_output |= connection.is_output_full();
@@ -358,7 +358,7 @@ impl<T: Transport> Shard<T> {
             return self.ready.push(slot);
         }
         if connection.closing_until_ms.is_some() {
-            return self.said_good_bye(slot);
+            return self.shut_down_writing(slot);
         }
         if connection.session.has_waiting() {
             self.with_session(slot, |session, at, out| session.handle_writable(at, out));
@@ -368,7 +368,7 @@ impl<T: Transport> Shard<T> {
 
     /// Shuts down writing once a closing connection's output is written. The socket stays open until the deadline,
     /// because closing it with unread input would reset it and discard data that the terminal has not read yet.
-    fn said_good_bye(&mut self, slot: u32) {
+    fn shut_down_writing(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.closing_until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
@@ -384,7 +384,7 @@ impl<T: Transport> Shard<T> {
     /// Handles the connections whose timers have fired.
     pub(crate) fn tick(&mut self, now: Now) {
         self.begin(now);
-        self.rule_some();
+        self.apply_pending_acls();
         self.ping_some();
         for slot in self.wheel.advance(self.now_ms) {
             let now_ms = self.now_ms;
@@ -398,13 +398,13 @@ impl<T: Transport> Shard<T> {
                 continue;
             }
             if connection.is_stalled() {
-                self.look_after_stalled(slot);
+                self.poll_stalled(slot);
             }
             let Some(connection) = self.connections.get_mut(slot as usize) else { continue };
             if connection.paused_until_ms().is_some() {
                 let is_over = connection.meter.as_mut().is_some_and(|meter| meter.end_pause(now_ms));
                 if is_over {
-                    self.read_on(slot);
+                    self.resume_reading(slot);
                 }
                 self.arm(slot);
                 continue;

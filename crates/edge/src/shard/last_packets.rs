@@ -22,7 +22,7 @@ impl<T: Transport> Shard<T> {
         }
         self.connections[slot as usize].last_reads.get_or_insert(0);
         self.with_session(slot, |session, at, out| session.hurry(at, out));
-        self.read_on(slot);
+        self.resume_reading(slot);
         self.deliver_burst();
     }
 
@@ -32,8 +32,8 @@ impl<T: Transport> Shard<T> {
         let Some(connection) = self.connection(slot, serial) else { return };
         let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
         if is_first && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true) {
-            self.read_on(slot);
-            self.hear_out(slot, serial);
+            self.resume_reading(slot);
+            self.read_after_takeover(slot, serial);
         } else {
             self.close_taken_over(slot, serial);
         }
@@ -41,7 +41,7 @@ impl<T: Transport> Shard<T> {
 
     /// Reads once from a connection that was taken over, so that other connections get their turn. Closes it if no more
     /// bytes have arrived.
-    pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
+    pub(super) fn read_after_takeover(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let left =
             connection.last_reads.and_then(|left| left.checked_sub(1)).filter(|_| connection.may_decode());

@@ -160,7 +160,7 @@ pub(crate) struct Shard<T> {
     authenticator: Authenticator,
     /// The identity that each connection claims between CONNECT and CONNACK, by slot.
     claims: foldhash::HashMap<u32, noted::Claim>,
-    unruled: admit::Unruled,
+    pending_acl: admit::PendingAclUpdates,
     /// The grants of bridge connections whose CONNECT has not arrived yet.
     bridges: Vec<(ConnId, Grant)>,
     wheel: Wheel<u32>,
@@ -218,7 +218,7 @@ impl<T: Transport> Shard<T> {
             next_to_ping: 0,
             authenticator: Authenticator::new(),
             claims: foldhash::HashMap::default(),
-            unruled: admit::Unruled::default(),
+            pending_acl: admit::PendingAclUpdates::default(),
             bridges: Vec::new(),
             wheel: Wheel::new(TICK_MS, now_ms),
             now_ms,

@@ -7,7 +7,7 @@ use login::Attempt;
 
 use super::{GATHERED_TRANSIENT_MAX, Shard, Transport};
 use crate::{
-    messages::{Attribution, Noted, ToHub},
+    messages::{Attribution, ConnectionUpdate, ToHub},
     metrics::{self, AppEvent},
 };
 
@@ -117,7 +117,7 @@ impl<T: Transport> Shard<T> {
         if let (Some(claim), CloseCause::Refused(_) | CloseCause::Denied(_)) = (&claim, cause) {
             self.counters.count_for(claim.app, AppEvent::Refusal, 1);
         }
-        let refused = |(Claim { app, terminal, is_proven, .. }, peer)| Noted::Refused {
+        let refused = |(Claim { app, terminal, is_proven, .. }, peer)| ConnectionUpdate::Refused {
             app,
             terminal,
             peer,
@@ -128,13 +128,13 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Returns the record of an accepted connection, or `None` if its client is not registered.
-    fn accepted(&self, slot: u32, end: Option<CloseCause>) -> Option<Noted> {
+    fn accepted(&self, slot: u32, end: Option<CloseCause>) -> Option<ConnectionUpdate> {
         let connection = self.connections.get(slot as usize)?;
         let no = connection.no.filter(|no| no.is_registered())?;
         let grant = connection.session.grant()?;
         let epoch = connection.epoch?;
         let peer = self.peer_of(slot)?;
-        Some(Noted::Accepted { app: grant.app, no, epoch, peer, issued_at: grant.credential_issued_at, end })
+        Some(ConnectionUpdate::Accepted { app: grant.app, no, epoch, peer, issued_at: grant.credential_issued_at, end })
     }
 
     fn peer_of(&self, slot: u32) -> Option<Peer> {
@@ -148,12 +148,12 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Queues a record for the hub. Refusals are dropped if the hub is behind; the connections bound the other records.
-    fn note(&mut self, noted: Option<Noted>) {
-        match noted {
-            Some(Noted::Refused { .. }) if self.to_hub.len() >= GATHERED_TRANSIENT_MAX / 2 => {
+    fn note(&mut self, update: Option<ConnectionUpdate>) {
+        match update {
+            Some(ConnectionUpdate::Refused { .. }) if self.to_hub.len() >= GATHERED_TRANSIENT_MAX / 2 => {
                 metrics::record_dropped("refusal");
             }
-            Some(noted) => self.tell_hub(ToHub::Noted(Box::new(noted))),
+            Some(update) => self.tell_hub(ToHub::ConnectionUpdate(Box::new(update))),
             None => {}
         }
     }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     clock,
-    connection_limiter::{Handshake, Place, Turned},
+    connection_limiter::{Handshake, Place, RejectReason},
     inbox::{InboxServer, Peer},
     listener::Kind,
     shared::EdgeShared,
@@ -74,13 +74,13 @@ struct InboxConnection {
 
 /// Why a connection ends before MQTT begins.
 enum Stopped {
-    Turned(Turned),
+    Rejected(RejectReason),
     Tls(Failure),
 }
 
-impl From<Turned> for Stopped {
-    fn from(why: Turned) -> Self {
-        Self::Turned(why)
+impl From<RejectReason> for Stopped {
+    fn from(why: RejectReason) -> Self {
+        Self::Rejected(why)
     }
 }
 
@@ -92,8 +92,8 @@ impl Entrance {
     /// Checks the limits for a connection that has no handshake.
     pub(super) fn open_plain(&self, tcp: mio::net::TcpStream, peer: SocketAddr) -> Option<Opened> {
         let since_ms = clock::now_ms();
-        let handshake = self.admit(since_ms).map_err(|why| self.turned(why, peer)).ok()?;
-        let place = self.shared.limiter.enter(peer, since_ms).map_err(|why| self.turned(why, peer)).ok()?;
+        let handshake = self.admit(since_ms).map_err(|why| self.record_rejection(why, peer)).ok()?;
+        let place = self.shared.limiter.enter(peer, since_ms).map_err(|why| self.record_rejection(why, peer)).ok()?;
         Some(Opened { socket: Socket::new(tcp, None, place, None), since_ms, handshake })
     }
 
@@ -102,7 +102,7 @@ impl Entrance {
         let since_ms = clock::now_ms();
         let handshake = match self.admit(since_ms) {
             Ok(handshake) => handshake,
-            Err(why) => return self.turned(why, peer),
+            Err(why) => return self.record_rejection(why, peer),
         };
         let (entrance, to_shard) = (self.clone(), to_shard.clone());
         // Health: serves one inbound connection.
@@ -110,19 +110,19 @@ impl Entrance {
             let Some(socket) = entrance.open(tcp, peer).await else { return };
             if to_shard.send(Opened { socket, since_ms, handshake }).await.is_err() {
                 // The edge is shutting down.
-                entrance.turned(Turned::Full, peer);
+                entrance.record_rejection(RejectReason::Full, peer);
             }
         });
     }
 
     pub(super) fn failed(&self, error: &std::io::Error) {
         tracing::debug!(listener = self.kind.name(), "cannot accept a connection: {error}");
-        self.shared.limiter.turned(self.kind, Turned::Accept, None, clock::now_ms());
+        self.shared.limiter.record_rejection(self.kind, RejectReason::Accept, None, clock::now_ms());
     }
 
-    fn admit(&self, now_ms: EdgeMs) -> Result<Handshake, Turned> {
+    fn admit(&self, now_ms: EdgeMs) -> Result<Handshake, RejectReason> {
         if !self.shared.has_room() {
-            return Err(Turned::Full);
+            return Err(RejectReason::Full);
         }
         self.shared.limiter.begin_handshake(self.kind, now_ms)
     }
@@ -130,11 +130,11 @@ impl Entrance {
     async fn open(&self, tcp: TcpStream, mut peer: SocketAddr) -> Option<Socket> {
         let within = Duration::from_millis(self.shared.limits().session.connect_timeout_ms);
         let opened = timeout(within, self.handshakes(tcp, &mut peer)).await;
-        match opened.unwrap_or(Err(Turned::TimedOut.into())) {
+        match opened.unwrap_or(Err(RejectReason::TimedOut.into())) {
             Ok(Purpose::Mqtt(socket)) => return Some(socket),
             // Boxed, so that the tasks of MQTT connections stay small.
             Ok(Purpose::Inbox(connection)) => Box::pin(self.serve_inbox(connection)).await,
-            Err(Stopped::Turned(why)) => self.turned(why, peer),
+            Err(Stopped::Rejected(why)) => self.record_rejection(why, peer),
             Err(Stopped::Tls(failure)) => {
                 tracing::debug!(listener = self.kind.name(), %peer, "TLS handshake failed: {failure}");
                 self.shared.limiter.tls_failed(self.kind, &failure, peer.ip(), clock::now_ms());
@@ -147,7 +147,7 @@ impl Entrance {
     async fn handshakes(&self, mut tcp: TcpStream, peer: &mut SocketAddr) -> Result<Purpose, Stopped> {
         if self.proxy_protocol {
             let reported = proxy::read(&mut tcp).await;
-            *peer = reported.map_err(|e| self.broken(Turned::ProxyHeader, *peer, &e))?.unwrap_or(*peer);
+            *peer = reported.map_err(|e| self.broken(RejectReason::ProxyHeader, *peer, &e))?.unwrap_or(*peer);
         }
         let proxies = &self.shared.proxies;
         let is_forwarded = proxies.forwards(self.kind, *peer);
@@ -164,7 +164,7 @@ impl Entrance {
         if self.kind.is_websocket() {
             let mut stream = Stream::new(Nonblocking(&tcp), tls);
             let read = read_request(&mut stream).await;
-            let (request, answer) = read.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
+            let (request, answer) = read.map_err(|e| self.broken(RejectReason::WebSocket, *peer, &e))?;
             // An oversized head is refused below, unparsed, because the client may have forged its last address.
             if let Some(head) = request.complete().filter(|_| is_forwarded) {
                 *peer = proxies.client(*peer, head);
@@ -181,11 +181,11 @@ impl Entrance {
                 let (tls, unread) = (stream.tls, unread.into());
                 return Ok(Purpose::Inbox(InboxConnection { tcp, tls, tls_rules_no, unread, place }));
             }
-            respond(&mut stream, answer).await.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
+            respond(&mut stream, answer).await.map_err(|e| self.broken(RejectReason::WebSocket, *peer, &e))?;
             tls = stream.tls;
             frame_len_max = Some(FRAME_LEN_MAX);
         }
-        let tcp = tcp.into_std().map_err(|e| self.broken(Turned::Accept, *peer, &e))?;
+        let tcp = tcp.into_std().map_err(|e| self.broken(RejectReason::Accept, *peer, &e))?;
         let mut socket = Socket::new(mio::net::TcpStream::from_std(tcp), tls, place, frame_len_max);
         socket.is_proxied = is_forwarded || proxies.public_kind(self.kind) != self.kind;
         socket.tls_rules_no = tls_rules_no.unwrap_or(0);
@@ -193,7 +193,7 @@ impl Entrance {
     }
 
     /// Logs why a handshake has failed, and returns `why`.
-    fn broken(&self, why: Turned, peer: SocketAddr, error: &dyn std::fmt::Display) -> Turned {
+    fn broken(&self, why: RejectReason, peer: SocketAddr, error: &dyn std::fmt::Display) -> RejectReason {
         tracing::debug!(listener = self.kind.name(), %peer, "{}: {error}", why.name());
         why
     }
@@ -206,8 +206,8 @@ impl Entrance {
             .await;
     }
 
-    fn turned(&self, why: Turned, peer: SocketAddr) {
-        self.shared.limiter.turned(self.kind, why, Some(peer.ip()), clock::now_ms());
+    fn record_rejection(&self, why: RejectReason, peer: SocketAddr) {
+        self.shared.limiter.record_rejection(self.kind, why, Some(peer.ip()), clock::now_ms());
     }
 }
 

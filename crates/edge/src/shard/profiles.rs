@@ -24,7 +24,7 @@ impl<T: Transport> Shard<T> {
         self.with_session(conn.slot, |session, at, out| session.handle_published(at, request, result, out));
         // Handling the packets that waited may have added QoS 0 messages to the burst.
         self.deliver_burst();
-        self.read_on(conn.slot);
+        self.resume_reading(conn.slot);
         self.deliver_burst();
     }
 }

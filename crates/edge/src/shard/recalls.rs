@@ -45,7 +45,7 @@ impl<T: Transport> Shard<T> {
             });
             // Handling the packets that waited may have added QoS 0 messages to the burst.
             self.deliver_burst();
-            self.read_on(conn.slot);
+            self.resume_reading(conn.slot);
             self.deliver_burst();
         }
     }

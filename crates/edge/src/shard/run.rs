@@ -25,7 +25,7 @@ use super::{
 use crate::{
     bridges::Seat,
     clock::{self, Now},
-    connection_limiter::{Place, Turned},
+    connection_limiter::{Place, RejectReason},
     inbox::InboxServer,
     listener::Bound,
     messages::{ToHub, ToShard},
@@ -140,10 +140,10 @@ impl Driver {
         acceptor.accept(cx, |Opened { mut socket, since_ms, handshake }| {
             let (kind, peer, now) = (socket.kind(), socket.peer(), clock::now());
             let slot = register(&mut socket, poller, shard)
-                .and_then(|()| shard.insert(now, socket, since_ms).ok_or(Turned::Full));
+                .and_then(|()| shard.insert(now, socket, since_ms).ok_or(RejectReason::Full));
             drop(handshake);
             if let Err(why) = slot {
-                shard.shared.limiter.turned(kind, why, Some(peer.ip()), now.ms);
+                shard.shared.limiter.record_rejection(kind, why, Some(peer.ip()), now.ms);
             }
         });
     }
@@ -212,9 +212,9 @@ impl Driver {
 }
 
 /// Registers a socket under the slot that the shard will give its next connection.
-fn register(socket: &mut Socket, poller: &Poller, shard: &Shard<Socket>) -> Result<(), Turned> {
+fn register(socket: &mut Socket, poller: &Poller, shard: &Shard<Socket>) -> Result<(), RejectReason> {
     socket.tcp().register(poller, shard.connections.next_slot() as u32).map_err(|error| {
         tracing::debug!("cannot poll a connection: {error}");
-        Turned::Accept
+        RejectReason::Accept
     })
 }

@@ -19,7 +19,7 @@ pub(super) const DISCONNECT: u8 = 0xe0;
 
 impl<T: Transport> Shard<T> {
     /// Called once a second while the connection is stalled.
-    pub(super) fn look_after_stalled(&mut self, slot: u32) {
+    pub(super) fn poll_stalled(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.is_output_full() {

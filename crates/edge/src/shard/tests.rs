@@ -422,7 +422,7 @@ async fn a_terminal_whose_output_is_full_is_closed_only_when_it_stops_reading() 
         client.read_exact(&mut vec![0; len]).expect("read");
         settle().await;
         shard.now_ms = shard.now_ms.saturating_add(10_000);
-        shard.look_after_stalled(slot);
+        shard.poll_stalled(slot);
         closed(&mut shard).is_some_and(|part| part.cause == CloseCause::TooSlow)
     };
     assert!(!is_closed_after_reading(0).await);
@@ -441,7 +441,7 @@ async fn with_disconnect_on_full_output_a_terminal_is_closed_at_the_first_look()
     let mut shard = shard(Limits { disconnect_on_full_output: true, ..Limits::default() });
     let (_client, slot) = join(&mut shard).await;
     shard.connections[slot as usize].out.tail(&mut shard.pool).resize(16 * OUT_PAUSE, 0);
-    shard.look_after_stalled(slot);
+    shard.poll_stalled(slot);
     settle().await;
     assert!(closed(&mut shard).is_some_and(|part| part.cause == CloseCause::TooSlow));
 }
@@ -505,7 +505,7 @@ fn shard_for_large_packets(level: Level) -> Shard<Socket> {
 /// Handles bytes as if they were the next that the connection had received.
 fn receive(shard: &mut Shard<Socket>, slot: u32, bytes: &[u8]) {
     shard.connections[slot as usize].unread = Some(Box::new(BytesMut::from(bytes)));
-    shard.read_on(slot);
+    shard.resume_reading(slot);
 }
 
 fn tick_after(shard: &mut Shard<Socket>, ms: u64) {

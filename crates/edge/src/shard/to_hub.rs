@@ -10,7 +10,7 @@ use cluster_proto::{
     link::{BundledPublish, Inbound, PublishOptions},
 };
 
-use crate::messages::{Asker, BundledPublishes, PubRels, ShareReceipts, ToHub};
+use crate::messages::{Requester, BundledPublishes, PubRels, ShareReceipts, ToHub};
 
 /// The maximum number of receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
@@ -65,7 +65,7 @@ pub(super) fn add_before_bundle(to_hub: &mut Vec<ToHub>, message: ToHub) {
 
 pub(super) fn add_publish(
     to_hub: &mut Vec<ToHub>,
-    asker: Asker,
+    requester: Requester,
     (head, options): (BundledPublish, Option<PublishOptions>),
     message: &Message,
     is_chained: bool,
@@ -74,33 +74,33 @@ pub(super) fn add_publish(
     if let Some(ToHub::Bundle(full)) = to_hub.last()
         && full.messages.is_full()
     {
-        let count = full.askers.len();
+        let count = full.requesters.len();
         to_hub.push(ToHub::Bundle(Box::new(BundledPublishes {
             messages: OpenBundle::with_room(count, message),
-            askers: Vec::with_capacity(count),
+            requesters: Vec::with_capacity(count),
             ..BundledPublishes::default()
         })));
     }
     add_to_bundle(to_hub, |open| {
         open.messages.push(head, message);
-        open.chained |= u64::from(is_chained) << open.askers.len();
+        open.chained |= u64::from(is_chained) << open.requesters.len();
         if options.is_some() {
-            open.options.resize(open.askers.len(), None);
+            open.options.resize(open.requesters.len(), None);
             open.options.push(options);
         }
-        open.askers.push(asker);
+        open.requesters.push(requester);
     });
 }
 
-pub(super) fn add_pubrel(to_hub: &mut Vec<ToHub>, asker: Asker, terminal: TerminalId, exchange: Inbound) {
+pub(super) fn add_pubrel(to_hub: &mut Vec<ToHub>, requester: Requester, terminal: TerminalId, exchange: Inbound) {
     add_to_bundle(to_hub, |open| {
         let all = open.pubrels.get_or_insert_with(|| PubRels {
             terminal,
             exchanges: Vec::new(),
-            askers: Vec::new(),
+            requesters: Vec::new(),
         });
         all.exchanges.push(exchange);
-        all.askers.push(asker);
+        all.requesters.push(requester);
     });
 }
 
