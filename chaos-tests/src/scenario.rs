@@ -147,7 +147,7 @@ async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock, C
     let network = needs(&[Kind::Networks]).then(|| Network::new(options.seed)).transpose()?;
     let mut cluster = Cluster::prepare_in(&options.dir, &setup(binary), network).await?;
     if needs(&[Kind::Power, Kind::Disks, Kind::Clocks]) {
-        cluster.nodes.iter_mut().try_for_each(|node| node.equip().map(drop))?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.ensure_machine().map(drop))?;
     }
     let ip = if cluster.network.is_some() { network::own_address() } else { Ipv4Addr::LOCALHOST };
     let mock = Mock::with(Settings { ip, ignores_times: true, ..Settings::default() });

@@ -22,13 +22,13 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             let by_s = JUMPS_S[run.rng.random_range(0..JUMPS_S.len())] * sign(&mut run.rng);
             let node = run.cluster.node(leader);
             let before = met(node)?;
-            node.its_machine()?.set(Trouble::WallClock, by_s * NS_PER_S)?;
+            node.machine()?.set(Trouble::WallClock, by_s * NS_PER_S)?;
             sleep(lasts).await;
             ensure!(
                 is_met(|| Ok(met(node)? > before)).await?,
                 "the fault had no effect: node {leader} did not read its clock"
             );
-            node.its_machine()?.set(Trouble::WallClock, 0)?;
+            node.machine()?.set(Trouble::WallClock, 0)?;
             Ok(format!("the clock of node {leader} went {by_s} s ahead and back"))
         }
         Fault::DifferentClocks => {
@@ -36,7 +36,7 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             let mut ahead_s = Vec::new();
             for node in &run.cluster.nodes {
                 let by_s = run.rng.random_range(1..=DIFFERENCE_S_MAX) * sign(&mut run.rng);
-                node.its_machine()?.set(Trouble::WallClock, by_s * NS_PER_S)?;
+                node.machine()?.set(Trouble::WallClock, by_s * NS_PER_S)?;
                 ahead_s.push(by_s);
             }
             sleep(lasts).await;
@@ -46,7 +46,7 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
                     "the fault had no effect: node {} did not read its clock",
                     node.id
                 );
-                node.its_machine()?.set(Trouble::WallClock, 0)?;
+                node.machine()?.set(Trouble::WallClock, 0)?;
             }
             Ok(format!("clocks were ahead by {ahead_s:?} s"))
         }
@@ -54,14 +54,14 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             let node = run.cluster.node(leader);
             node.pause()?;
             sleep(lasts).await;
-            let machine = node.its_machine()?;
+            let machine = node.machine()?;
             let slept = machine.how(Trouble::MonotonicClock)? - i64::try_from(lasts.as_nanos())?;
             machine.set(Trouble::MonotonicClock, slept)?;
             let before = machine.met(Trouble::MonotonicClock)?;
             node.resume()?;
             // It looks at its clocks as soon as it goes on.
             sleep(Duration::from_millis(300)).await;
-            let looked = || Ok(node.its_machine()?.met(Trouble::MonotonicClock)? > before);
+            let looked = || Ok(node.machine()?.met(Trouble::MonotonicClock)? > before);
             ensure!(is_met(looked).await?, "the fault had no effect: node {leader} did not read its clocks");
             Ok(format!("node {leader} slept"))
         }
@@ -70,7 +70,7 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
 }
 
 fn met(node: &Node) -> Result<i64> {
-    node.its_machine()?.met(Trouble::WallClock)
+    node.machine()?.met(Trouble::WallClock)
 }
 
 fn sign(rng: &mut StdRng) -> i64 {

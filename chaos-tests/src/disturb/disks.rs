@@ -32,8 +32,8 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         // What a node needs is in memory; it reads when it starts.
         node.kill().await?;
     }
-    let before = node.its_machine()?.met(trouble)?;
-    node.its_machine()?.set(trouble, how)?;
+    let before = node.machine()?.met(trouble)?;
+    node.machine()?.set(trouble, how)?;
     if trouble != Trouble::SlowDisk {
         node.may_end();
     }
@@ -41,7 +41,7 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         node.start()?;
     }
     sleep(lasts).await;
-    let machine = node.its_machine()?;
+    let machine = node.machine()?;
     ensure!(
         is_met(|| Ok(machine.met(trouble)? > before)).await?,
         "the fault had no effect: node {id} did not access its disk"

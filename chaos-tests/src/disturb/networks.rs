@@ -109,7 +109,7 @@ async fn flap(switch: &Switch, node: u64, others: &[u64], moments: &[[Duration; 
 }
 
 async fn send_small_packets(run: &Run, lasts: Duration) -> Result<String> {
-    let places = || run.cluster.nodes.iter().filter_map(|node| node.its_place());
+    let places = || run.cluster.nodes.iter().filter_map(|node| node.place());
     places().try_for_each(|place| place.set_mtu(SMALL_MTU))?;
     let switch = run.cluster.switch()?;
     let deadline = Instant::now() + MET_LIMIT;

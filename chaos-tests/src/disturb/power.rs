@@ -30,7 +30,7 @@ async fn strike(run: &mut Run, fault: Fault) -> Result<Loss> {
     let all = fault == Fault::LoseAllPower;
     let mut struck: Vec<&mut Node> =
         run.cluster.nodes.iter_mut().filter(|node| all || node.id == leader).collect();
-    struck.iter_mut().try_for_each(|node| node.strike())?;
+    struck.iter_mut().try_for_each(|node| node.start_kill())?;
     let mut loss = Loss::default();
     for node in struck {
         let lost = node.lose_power(&mut run.rng).await;

@@ -82,7 +82,7 @@ async fn lose_control_nodes(run: &mut Run, survivor: Option<u64>) -> Result<Outa
     let straggler = pick(run, |node| voters.contains(&node.id) && Some(node.id) != survivor)?;
     let has_straggler = run.rng.random::<bool>();
     let ids: Vec<u64> = run.cluster.nodes.iter().filter(|node| node.control).map(|node| node.id).collect();
-    run.cluster.nodes.iter_mut().filter(|node| node.control).try_for_each(Node::strike)?;
+    run.cluster.nodes.iter_mut().filter(|node| node.control).try_for_each(Node::start_kill)?;
     for id in &ids {
         run.cluster.node(*id).kill().await?;
     }

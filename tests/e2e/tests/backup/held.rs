@@ -21,7 +21,7 @@ fn schedule(site: &Site, when: &str, payload: &str) -> u64 {
 fn an_hour_later(site: &mut Site, mut command: Command) -> Value {
     site.shift_clock(1, 3_600);
     crate::backup::json(
-        command.envs(site.cluster.node(1).its_machine().unwrap().environment()).output().unwrap(),
+        command.envs(site.cluster.node(1).machine().unwrap().environment()).output().unwrap(),
     )
 }
 

@@ -34,7 +34,7 @@ fn restore(backup: &Path, node: &Node) {
     let mut restore = Command::new(find_binary().expect("the product"));
     restore.args(["restore", "--identity", &format!("{FOLDER}/identity.txt"), "--from"]).arg(backup);
     restore.arg("--config").arg(node.data_dir().with_file_name("carillon.toml"));
-    let output = restore.envs(node.its_machine().expect("a clock").environment()).output().expect("restore");
+    let output = restore.envs(node.machine().expect("a clock").environment()).output().expect("restore");
     assert!(output.status.success(), "{output:?}");
 }
 

@@ -304,7 +304,7 @@ fn restore_later(site: &mut Site, options: &str, later_s: i64) -> String {
     site.empty(1);
     site.shift_clock(1, later_s);
     let mut command = restore_command(site, "b", 1, options);
-    let said = printed(command.envs(site.node(1).its_machine().unwrap().environment()).output().unwrap());
+    let said = printed(command.envs(site.node(1).machine().unwrap().environment()).output().unwrap());
     site.restart(1);
     said
 }

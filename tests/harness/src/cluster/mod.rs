@@ -170,8 +170,8 @@ impl Cluster {
             node.mqtt_tls = Some((Ports::allocate()?.mqtt, pem));
         }
         write_node_files(&node, &Addresses::of(self.machines()), &self.authority(), setup).await?;
-        if self.nodes.iter().any(|node| node.its_machine().is_ok()) {
-            node.equip()?;
+        if self.nodes.iter().any(|node| node.machine().is_ok()) {
+            node.ensure_machine()?;
         }
         Ok(node)
     }

@@ -105,7 +105,7 @@ impl Node {
     }
 
     /// Returns the node's network namespace, if it has its own.
-    pub fn its_place(&self) -> Option<&Place> {
+    pub fn place(&self) -> Option<&Place> {
         self.place.as_ref()
     }
 
@@ -260,21 +260,21 @@ key = "{own}/node.key"
     }
 
     /// Gives the node a simulated machine, whose disk and clock faults apply from its next start.
-    pub fn equip(&mut self) -> Result<&Machine> {
+    pub fn ensure_machine(&mut self) -> Result<&Machine> {
         if self.machine.is_none() {
             self.machine = Some(Machine::new(&self.dir)?);
         }
-        self.its_machine()
+        self.machine()
     }
 
     /// Returns the node's simulated machine. Fails if it has none.
-    pub fn its_machine(&self) -> Result<&Machine> {
+    pub fn machine(&self) -> Result<&Machine> {
         self.machine.as_ref().with_context(|| format!("node {} has no simulated machine", self.id))
     }
 
-    /// Shifts only this node's wall clock by `by_s` seconds. See `equip` for when that takes effect.
+    /// Shifts only this node's wall clock by `by_s` seconds. See `ensure_machine` for when that takes effect.
     pub fn shift_clock(&mut self, by_s: i64) -> Result<()> {
-        self.equip()?.set(Trouble::WallClock, by_s * 1_000_000_000)
+        self.ensure_machine()?.set(Trouble::WallClock, by_s * 1_000_000_000)
     }
 
     /// Kills the node, and may discard data that it had not synced. See [`Machine::lose_power`].
@@ -422,7 +422,7 @@ key = "{own}/node.key"
     }
 
     /// Sends SIGKILL without waiting.
-    pub fn strike(&mut self) -> Result<()> {
+    pub fn start_kill(&mut self) -> Result<()> {
         self.process.iter_mut().try_for_each(Child::start_kill).context("kill a node")
     }
 

@@ -197,7 +197,7 @@ impl Deref for Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        self.cluster.nodes.iter_mut().for_each(|node| drop(node.strike()));
+        self.cluster.nodes.iter_mut().for_each(|node| drop(node.start_kill()));
         if thread::panicking() && self.cluster.ca.is_empty() {
             eprintln!("the log of carillon dev:\n{}", self.node(1).log().unwrap_or_default());
         } else if thread::panicking() || env::var_os("CONFORMANCE_KEEP").is_some() {

@@ -95,7 +95,7 @@ impl Site {
 
     /// Kills several nodes at the same moment.
     pub fn kill_all(&mut self, ids: &[u64]) {
-        ids.iter().for_each(|id| self.cluster.node(*id).strike().expect("kill"));
+        ids.iter().for_each(|id| self.cluster.node(*id).start_kill().expect("kill"));
         ids.iter().for_each(|id| self.kill(*id));
     }
 

@@ -36,7 +36,7 @@ async fn keep() {
     facts["answers"] = responses(node, &pushes).into();
     json(node, &format!("backup --unencrypted --out {}/backup", root.display()));
 
-    nodes.iter_mut().try_for_each(Node::strike).unwrap();
+    nodes.iter_mut().try_for_each(Node::start_kill).unwrap();
     for node in &mut nodes {
         node.kill().await.unwrap();
         node.remove_config(&machines.wake_config()).unwrap();
