@@ -97,7 +97,9 @@ impl ControlHandle {
 
     /// Returns a terminal's edge, and whether that edge may have the push in flight.
     pub async fn in_flight_status(&self, app: AppId, terminal: &TerminalId, push: PushId) -> InFlightStatus {
-        self.ask(|reply| Question::InFlightStatus(app, terminal.clone(), push, reply)).await.unwrap_or_default()
+        self.ask(|reply| Question::InFlightStatus(app, terminal.clone(), push, reply))
+            .await
+            .unwrap_or_default()
     }
 
     /// Closes a terminal's connection, and returns whether it had one. Returns `None` until every edge has resumed.

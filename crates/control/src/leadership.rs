@@ -63,7 +63,9 @@ fn publish(told: &watch::Sender<Leadership>, own: NodeId, raft_view: Leadership,
         return;
     }
     match (before, now) {
-        (Leadership { is_leader: true, term, .. }, Leadership { leader: None, .. }) if raft_view.is_leader => {
+        (Leadership { is_leader: true, term, .. }, Leadership { leader: None, .. })
+            if raft_view.is_leader =>
+        {
             tracing::warn!(
                 term,
                 "the leader cannot reach a quorum; it accepts no edges and no API calls until a quorum responds"

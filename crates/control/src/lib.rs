@@ -58,8 +58,8 @@ pub mod machine {
 
 pub use self::{
     answers::{
-        BridgePlace, DrainInfo, DrainState, EdgeInfo, InFlightStatus, Load, Moves, RebalanceInfo, UnregisteredFrom,
-        UnregisteredPart,
+        BridgePlace, DrainInfo, DrainState, EdgeInfo, InFlightStatus, Load, Moves, RebalanceInfo,
+        UnregisteredFrom, UnregisteredPart,
     },
     handle::ControlHandle,
     leader::{ACCESS_UPKEEP_EVERY, Settings, Timeouts},

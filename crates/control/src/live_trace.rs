@@ -72,7 +72,9 @@ impl LeaderTracer<'_> {
                 bundled = all.targets();
                 bundled.iter().map(|(push, targets)| (*push, Recipients::Many(targets))).collect()
             }
-            Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Recipients::One(owed.no))).collect(),
+            Deliver::Owed(owed) => {
+                owed.pushes.iter().map(|one| (one.push, Recipients::One(owed.no))).collect()
+            }
             Deliver::OwedMany(many) => {
                 let pages = many.pages().into_iter().flatten();
                 return pages.flat_map(|page| self.delivered(edge, &Deliver::Owed(page))).collect();
@@ -107,12 +109,20 @@ impl LeaderTracer<'_> {
             | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");
-        let wave = |(wave, recipients)| Some(Deliver::Wave { wave, of: self.tell(wave, recipients, kind, &detail)? });
+        let wave = |(wave, recipients)| {
+            Some(Deliver::Wave { wave, of: self.tell(wave, recipients, kind, &detail)? })
+        };
         pushes.into_iter().filter_map(wave).collect()
     }
 
     /// Emits an event to the matching traces. Returns the push of which `id` is a wave, if that push is traced.
-    fn tell(&self, id: PushId, recipients: Recipients<'_>, kind: &'static str, detail: &str) -> Option<PushId> {
+    fn tell(
+        &self,
+        id: PushId,
+        recipients: Recipients<'_>,
+        kind: &'static str,
+        detail: &str,
+    ) -> Option<PushId> {
         let mut whole = None;
         for subject in self.live_traces.subjects() {
             match subject.target {
@@ -129,7 +139,14 @@ impl LeaderTracer<'_> {
         whole
     }
 
-    fn tell_of_push(&self, subject: &Subject, id: PushId, recipients: Recipients<'_>, kind: &'static str, detail: &str) {
+    fn tell_of_push(
+        &self,
+        subject: &Subject,
+        id: PushId,
+        recipients: Recipients<'_>,
+        kind: &'static str,
+        detail: &str,
+    ) {
         let len = match recipients {
             Recipients::One(_) => 1,
             Recipients::Many(set) => set.len(),

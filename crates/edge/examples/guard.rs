@@ -67,7 +67,9 @@ fn guard_fan_out_qos0(terminals: &mut [Session<Outgoing>], message: &Outgoing) -
     let mut bytes = BytesMut::new();
     let mut written = 0;
     for session in terminals {
-        if let OfferResult::Deliver(delivery) = session.offer_untracked(AT, message, false, Matching::Any, None) {
+        if let OfferResult::Deliver(delivery) =
+            session.offer_untracked(AT, message, false, Matching::Any, None)
+        {
             codec::write_delivery(&delivery, session.version(), &mut bytes);
             written += 1;
         }

@@ -160,7 +160,11 @@ impl ConnectionLimiter {
             return Err(RejectReason::Handshakes);
         }
         let bucket = &mut self.state().listeners[listener as usize];
-        if take(bucket, rate(limits.connect_rate), now_ms) { Ok(handshake) } else { Err(RejectReason::ConnectRate) }
+        if take(bucket, rate(limits.connect_rate), now_ms) {
+            Ok(handshake)
+        } else {
+            Err(RejectReason::ConnectRate)
+        }
     }
 
     /// Returns the number of connections that are in their handshakes, on all listeners.
@@ -184,7 +188,13 @@ impl ConnectionLimiter {
     }
 
     /// Counts a rejected connection, and logs it at a limited rate. `peer` is `None` if the address is not known yet.
-    pub(crate) fn record_rejection(&self, listener: Kind, why: RejectReason, peer: Option<IpAddr>, now_ms: EdgeMs) {
+    pub(crate) fn record_rejection(
+        &self,
+        listener: Kind,
+        why: RejectReason,
+        peer: Option<IpAddr>,
+        now_ms: EdgeMs,
+    ) {
         counter!(TURNED_AWAY, "listener" => listener.name(), "reason" => why.name()).increment(1);
         let notice = self.state().notices.entry((listener, why)).or_default().take(now_ms);
         let Some(silent) = notice else { return };
@@ -295,7 +305,12 @@ struct Known {
 
 impl Addresses {
     /// Returns whether the connection was counted, in which case the caller must later call [`Addresses::leave`].
-    fn enter(&mut self, network: IpAddr, limits: &ConnectionLimits, now_ms: EdgeMs) -> Result<bool, RejectReason> {
+    fn enter(
+        &mut self,
+        network: IpAddr,
+        limits: &ConnectionLimits,
+        now_ms: EdgeMs,
+    ) -> Result<bool, RejectReason> {
         let rate = rate(limits.connect_rate_per_address);
         if !self.known.contains_key(&network) && !self.has_room(rate, now_ms) {
             let may = take(&mut self.others, rate, now_ms);

@@ -79,7 +79,7 @@ use self::{
     bridges::Bridges,
     hub::{
         Hub, HubOptions,
-        run::{Order, HubIo},
+        run::{HubIo, Order},
     },
     listener::Open,
     shard::{HandshakeThreads, ShardParts},

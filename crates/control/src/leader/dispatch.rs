@@ -382,7 +382,8 @@ impl Dispatcher<'_> {
     /// have no queue that would keep the order during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
-        let has_best_effort = || push.shown && self.relay.best_effort_edges(*app, topic).any(|edge| edge == node);
+        let has_best_effort =
+            || push.shown && self.relay.best_effort_edges(*app, topic).any(|edge| edge == node);
         (payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty() || has_best_effort())
             .then_some(&push.message)
     }

@@ -429,7 +429,9 @@ pub(super) fn published(
             Err(reason)
         }
         (Ok(Applied::Done), Some(reason)) => Err(reason),
-        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if best_effort_edges().next().is_none() => {
+        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _)
+            if best_effort_edges().next().is_none() =>
+        {
             Ok(PublishOutcome::NoSubscribers)
         }
         (Ok(Applied::Reported { known: 0 }), _) => Ok(PublishOutcome::NoSubscribers),

@@ -19,7 +19,8 @@ impl Leader {
             Question::Kick(app, terminal, reason, reply) => {
                 // Until every edge is live, the bindings may be incomplete, so the caller gets no response.
                 if roster.edges.all_live() {
-                    let kick = |(_, binding)| roster.close_on_both_streams(&mut cx.out, &terminal, binding, reason);
+                    let kick =
+                        |(_, binding)| roster.close_on_both_streams(&mut cx.out, &terminal, binding, reason);
                     let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
                 }
             }

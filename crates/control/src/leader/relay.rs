@@ -77,7 +77,11 @@ impl Relay {
 
     /// Returns whether an edge for which `is_meant` is true has best-effort subscribers of the message's topic. Parses
     /// the topic only if necessary.
-    pub(super) fn has_best_effort_subscribers(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
+    pub(super) fn has_best_effort_subscribers(
+        &self,
+        message: EncodedMessage<'_>,
+        is_meant: impl FnMut(NodeId) -> bool,
+    ) -> bool {
         if !self.may_have_best_effort {
             return false;
         }

@@ -143,7 +143,9 @@ impl Refusal {
     fn to_result(self, level: Level) -> RaftResult {
         match self {
             Self::Superseded if level.has(Feature::ClusterIds) => RaftResult::Superseded,
-            Self::SupersededWithoutFencing if level.has(Feature::Restoration) => RaftResult::SupersededWithoutFencing,
+            Self::SupersededWithoutFencing if level.has(Feature::Restoration) => {
+                RaftResult::SupersededWithoutFencing
+            }
             _ => RaftResult::Err(self.to_string()),
         }
     }
@@ -247,7 +249,9 @@ impl Inner {
     ) {
         let served = match stream.header {
             RaftStream::Calls => self.serve_or_refuse(from, None, stream, &snapshots).await,
-            RaftStream::CallsOf(id) => self.serve_or_refuse(from, Some(Lineage::founded(id)), stream, &snapshots).await,
+            RaftStream::CallsOf(id) => {
+                self.serve_or_refuse(from, Some(Lineage::founded(id)), stream, &snapshots).await
+            }
             RaftStream::CallsOfSuccessor(theirs) | RaftStream::CallsWithoutFencing(theirs) => {
                 self.serve_or_refuse(from, Some(theirs), stream, &snapshots).await
             }
@@ -371,7 +375,9 @@ impl Inner {
 
     fn refuse(&self, (from, level): (NodeId, Level), call: RaftCall, refusal: Refusal) -> RaftResult {
         match refusal {
-            Refusal::Superseded if !self.handler.fences(from, call) => Refusal::SupersededWithoutFencing.to_result(level),
+            Refusal::Superseded if !self.handler.fences(from, call) => {
+                Refusal::SupersededWithoutFencing.to_result(level)
+            }
             refusal => refusal.to_result(level),
         }
     }

@@ -22,7 +22,7 @@ use fabric_core::{
 use super::{
     bindings::{Binding, Bindings},
     context::Context,
-    ends::{Ends, CloseFrames},
+    ends::{CloseFrames, Ends},
     events::{Admission, Events},
     link::Link,
     payloads::Payloads,
@@ -325,7 +325,11 @@ impl Binder<'_> {
     }
 
     /// Ends a binding that no connection uses. CONNACK was never sent, so there is no will to publish.
-    fn release_unused_binding(&mut self, PendingBind { app, terminal, bind_no, .. }: PendingBind, bound: &Bound) {
+    fn release_unused_binding(
+        &mut self,
+        PendingBind { app, terminal, bind_no, .. }: PendingBind,
+        bound: &Bound,
+    ) {
         let has_pins = self.link.cluster_has(Feature::RetainedRedelivery);
         let unbind = Unbind {
             app,

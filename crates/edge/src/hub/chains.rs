@@ -3,7 +3,7 @@
 use cluster_proto::link::{Predecessor, PublishBody, PublishResult};
 use fabric_core::link::Unanswered;
 
-use crate::messages::{Requester, ConnId};
+use crate::messages::{ConnId, Requester};
 
 /// The last message of each connection, by shard and slot. A slot's next connection replaces the entry.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{EdgeMs, link::PublishResult};
 
 use super::ports::Ports;
-use crate::messages::{Requester, ConnId, ToShard};
+use crate::messages::{ConnId, Requester, ToShard};
 
 #[derive(Debug, Default)]
 pub(super) struct Delays {

@@ -65,7 +65,11 @@ impl Ends {
         self.asked.get_mut(&epoch).map(|asked| *asked = true).is_some()
     }
 
-    pub(super) fn send_close_frames(&mut self, link: &mut EdgeLink, CloseFrames { unbound, unbind, asked, .. }: CloseFrames) {
+    pub(super) fn send_close_frames(
+        &mut self,
+        link: &mut EdgeLink,
+        CloseFrames { unbound, unbind, asked, .. }: CloseFrames,
+    ) {
         if let Some((epoch, unacknowledged)) = unbound {
             link.unbound(epoch, unacknowledged);
         }

@@ -15,7 +15,7 @@ use cluster_proto::{
 use fabric_core::{link::EdgeLink, mqtt::CloseCause};
 
 use super::{
-    ends::{Ends, CloseFrames},
+    ends::{CloseFrames, Ends},
     link::Link,
 };
 use crate::messages::{BindAsk, ConnId};
@@ -89,7 +89,8 @@ impl Events {
         let is_bound = close_frames.unbind.is_some();
         let body = if epoch.is_some() || (is_bound && link.shared.wants_connections(app)) {
             PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
-        } else if is_bound && close_frames.follows_messages && link.shared.cluster_has(Feature::MessageOrder) {
+        } else if is_bound && close_frames.follows_messages && link.shared.cluster_has(Feature::MessageOrder)
+        {
             PublishBody::Mark
         } else {
             return Some(close_frames);
@@ -98,7 +99,9 @@ impl Events {
         self.waiting.insert(seq, Some((app, terminal.clone())));
         let Some(unbind) = &close_frames.unbind else { return Some(close_frames) };
         ends.announce(unbind.epoch);
-        self.held_close_frames.insert((app, terminal.clone()), (seq, close_frames)).map(|(_, earlier)| earlier)
+        self.held_close_frames
+            .insert((app, terminal.clone()), (seq, close_frames))
+            .map(|(_, earlier)| earlier)
     }
 
     /// Decides whether a Bind must wait. The lane orders the events of a terminal that reconnects to this edge, but its

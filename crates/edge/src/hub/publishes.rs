@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     codec::Outgoing,
-    messages::{Requester, BundledPublishes, ConnId, PubRels, ToHub, ToShard, Untracked},
+    messages::{BundledPublishes, ConnId, PubRels, Requester, ToHub, ToShard, Untracked},
     metrics as names,
 };
 
@@ -101,7 +101,12 @@ impl BundleRequesters {
 }
 
 /// Sends responses to the shard of `conn`, except those whose connections are delayed.
-fn respond(cx: &mut Context, chains: &mut Chains, conn: ConnId, mut answers: Vec<(Requester, PublishResult)>) {
+fn respond(
+    cx: &mut Context,
+    chains: &mut Chains,
+    conn: ConnId,
+    mut answers: Vec<(Requester, PublishResult)>,
+) {
     answers.retain(|(requester, result)| {
         chains.answered(requester.0, *result);
         !cx.delays.hold(*requester, *result)
@@ -511,8 +516,10 @@ mod tests {
 
     #[test]
     fn a_message_that_was_refused_early_is_not_acknowledged_with_the_rest_of_its_bundle() {
-        let mut requesters =
-            BundleRequesters { all: (0..3).map(|serial| (conn(serial), RequestNo(1))).collect(), answered: 0 };
+        let mut requesters = BundleRequesters {
+            all: (0..3).map(|serial| (conn(serial), RequestNo(1))).collect(),
+            answered: 0,
+        };
         let mut answer = |result, deferred| {
             let all = requesters.answer(Ok(result), deferred);
             all.iter().map(|((conn, _), result)| (conn.serial, result.is_ok())).collect::<Vec<_>>()

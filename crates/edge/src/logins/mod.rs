@@ -90,7 +90,11 @@ impl Logins {
         let old = self.policy.load_full();
         let ids: Vec<_> = settings.steps.iter().map(|step| step.id).collect();
         let chain = old.chain.with(settings.steps, options, apps);
-        let new = Arc::new(Policy { chain, rules: settings.rules.into_iter().collect(), revoked: settings.revoked });
+        let new = Arc::new(Policy {
+            chain,
+            rules: settings.rules.into_iter().collect(),
+            revoked: settings.revoked,
+        });
         let apps = old.rules.keys().chain(new.rules.keys()).copied();
         let changed: HashSet<_> = apps.filter(|app| old.rules.get(app) != new.rules.get(app)).collect();
         let concerns =

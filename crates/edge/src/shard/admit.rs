@@ -192,7 +192,9 @@ impl<T: Transport> Shard<T> {
                     session.set_permissions(at, grant.permissions, out)
                 });
             }
-            (Purpose::Rules, Err(AuthRefusal::NotAuthorized | AuthRefusal::Denied(_))) => self.close_revoked(slot),
+            (Purpose::Rules, Err(AuthRefusal::NotAuthorized | AuthRefusal::Denied(_))) => {
+                self.close_revoked(slot)
+            }
             (Purpose::Rules, Err(_)) => drop(self.pending_acl.slots.insert(slot)),
         }
     }

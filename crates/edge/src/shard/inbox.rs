@@ -10,7 +10,7 @@ use super::{Shard, Transport, burst::Transient};
 use crate::{
     clock::Now,
     messages::{
-        Requester, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardDelivery, ShardReport, ToHub,
+        BoundPart, ConnId, FeedReport, LinkNo, Requester, RetainedPage, ShardDelivery, ShardReport, ToHub,
         ToShard,
     },
 };

@@ -134,7 +134,14 @@ impl<T: Transport> Shard<T> {
         let grant = connection.session.grant()?;
         let epoch = connection.epoch?;
         let peer = self.peer_of(slot)?;
-        Some(ConnectionUpdate::Accepted { app: grant.app, no, epoch, peer, issued_at: grant.credential_issued_at, end })
+        Some(ConnectionUpdate::Accepted {
+            app: grant.app,
+            no,
+            epoch,
+            peer,
+            issued_at: grant.credential_issued_at,
+            end,
+        })
     }
 
     fn peer_of(&self, slot: u32) -> Option<Peer> {

@@ -93,7 +93,8 @@ impl Entrance {
     pub(super) fn open_plain(&self, tcp: mio::net::TcpStream, peer: SocketAddr) -> Option<Opened> {
         let since_ms = clock::now_ms();
         let handshake = self.admit(since_ms).map_err(|why| self.record_rejection(why, peer)).ok()?;
-        let place = self.shared.limiter.enter(peer, since_ms).map_err(|why| self.record_rejection(why, peer)).ok()?;
+        let place =
+            self.shared.limiter.enter(peer, since_ms).map_err(|why| self.record_rejection(why, peer)).ok()?;
         Some(Opened { socket: Socket::new(tcp, None, place, None), since_ms, handshake })
     }
 
@@ -181,7 +182,9 @@ impl Entrance {
                 let (tls, unread) = (stream.tls, unread.into());
                 return Ok(Purpose::Inbox(InboxConnection { tcp, tls, tls_rules_no, unread, place }));
             }
-            respond(&mut stream, answer).await.map_err(|e| self.broken(RejectReason::WebSocket, *peer, &e))?;
+            respond(&mut stream, answer)
+                .await
+                .map_err(|e| self.broken(RejectReason::WebSocket, *peer, &e))?;
             tls = stream.tls;
             frame_len_max = Some(FRAME_LEN_MAX);
         }

@@ -10,7 +10,7 @@ use cluster_proto::{
     link::{BundledPublish, Inbound, PublishOptions},
 };
 
-use crate::messages::{Requester, BundledPublishes, PubRels, ShareReceipts, ToHub};
+use crate::messages::{BundledPublishes, PubRels, Requester, ShareReceipts, ToHub};
 
 /// The maximum number of receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
@@ -92,7 +92,12 @@ pub(super) fn add_publish(
     });
 }
 
-pub(super) fn add_pubrel(to_hub: &mut Vec<ToHub>, requester: Requester, terminal: TerminalId, exchange: Inbound) {
+pub(super) fn add_pubrel(
+    to_hub: &mut Vec<ToHub>,
+    requester: Requester,
+    terminal: TerminalId,
+    exchange: Inbound,
+) {
     add_to_bundle(to_hub, |open| {
         let all = open.pubrels.get_or_insert_with(|| PubRels {
             terminal,

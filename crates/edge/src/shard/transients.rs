@@ -134,7 +134,12 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    fn queue_untracked(&mut self, slot: u32, Transient { untracked, publisher }: &Transient, matching: Matching) {
+    fn queue_untracked(
+        &mut self,
+        slot: u32,
+        Transient { untracked, publisher }: &Transient,
+        matching: Matching,
+    ) {
         let Untracked { message, expires_at_ms, order } = untracked;
         let own = *publisher == Some(slot);
         self.with_session(slot, |session, at, out| {

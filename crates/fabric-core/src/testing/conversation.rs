@@ -203,7 +203,8 @@ impl World {
 
     fn offer_untracked(&mut self) {
         let news = message(Qos::AtMostOnce);
-        let result = self.terminal.session.offer_untracked(self.terminal.at(), &news, false, Matching::Any, None);
+        let result =
+            self.terminal.session.offer_untracked(self.terminal.at(), &news, false, Matching::Any, None);
         assert!(!self.closed || result == OfferResult::NotWanted);
     }
 

@@ -166,12 +166,18 @@ fn no_message_without_status_overtakes_the_copies_of_an_earlier_one() {
     let mut terminal = live(connect(V5), passing(&[(1, QOS0), (2, QOS0)]));
     terminal.room = 1;
     let (both, one) = (message(QOS0), message_on("news/old", QOS0));
-    assert_eq!(terminal.session.offer_untracked(terminal.at(), &both, false, Matching::Any, None), OfferResult::Later);
+    assert_eq!(
+        terminal.session.offer_untracked(terminal.at(), &both, false, Matching::Any, None),
+        OfferResult::Later
+    );
     let out = terminal.answer(|session, at, out| {
         session.queue_untracked(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
     });
     assert_eq!(copies(&out), [(2, QOS0, 0)]);
-    assert_eq!(terminal.session.offer_untracked(terminal.at(), &one, false, Matching::Any, None), OfferResult::Later);
+    assert_eq!(
+        terminal.session.offer_untracked(terminal.at(), &one, false, Matching::Any, None),
+        OfferResult::Later
+    );
     let out = terminal.writable();
     assert_eq!((copies(&out), outcomes(&out)), (vec![(1, QOS0, 0)], vec![]));
     expect_delivery(terminal.session.offer_untracked(terminal.at(), &one, false, Matching::Any, None));

@@ -171,7 +171,8 @@ fn a_recall_names_the_group() {
 fn a_qos_0_message_is_shown_to_the_member_that_was_chosen() {
     let terminal = &mut member(5);
     let (news, other): (Arc<Message>, _) = (message(QOS0), message_on("other", QOS0));
-    let mut offer = |message, matching| terminal.session.offer_untracked(terminal.at(), message, false, matching, None);
+    let mut offer =
+        |message, matching| terminal.session.offer_untracked(terminal.at(), message, false, matching, None);
     assert_eq!(*expect_delivery(offer(&news, Matching::Shared)).subscription_ids, [5]);
     assert_eq!(offer(&other, Matching::Shared), OfferResult::NotWanted);
     let plain = expect_delivery(offer(&news, Matching::Any));

@@ -7,8 +7,9 @@ fn a_message_without_status_is_shown_once_or_dropped() {
     let mut terminal = Terminal::live_with(connect(V311), bound_clean());
     terminal.send(subscribe(1, &[("news/#", QOS0)]));
     let news = message(QOS0);
-    let offer =
-        |terminal: &mut Terminal| terminal.session.offer_untracked(terminal.at(), &news, false, Matching::Any, None);
+    let offer = |terminal: &mut Terminal| {
+        terminal.session.offer_untracked(terminal.at(), &news, false, Matching::Any, None)
+    };
     let delivery = expect_delivery(offer(&mut terminal));
     assert_eq!((delivery.message, delivery.qos, delivery.packet_id), (&news, QOS0, 0));
     terminal.room = 0;
@@ -55,7 +56,14 @@ fn retain_is_kept_as_published_where_the_subscription_asks() {
         let out = terminal.queue(queued(2, message(QOS0)));
         assert!(!deliveries(&out)[0].retain, "it was not published with RETAIN");
         assert_eq!(
-            expect_delivery(terminal.session.offer_untracked(terminal.at(), &kept, false, Matching::Any, None)).retain,
+            expect_delivery(terminal.session.offer_untracked(
+                terminal.at(),
+                &kept,
+                false,
+                Matching::Any,
+                None
+            ))
+            .retain,
             retain
         );
     }
@@ -69,7 +77,8 @@ fn a_push_that_comes_with_its_status_is_not_shown_beside_it() {
     let out = terminal.send(subscribe(2, &[("news/today", QOS1)]));
     terminal.changed(&out);
     let (today, old) = (message_on("news/today", QOS1), message_on("news/old", QOS1));
-    let mut offer = |message| terminal.session.offer_untracked(terminal.at(), message, false, Matching::BestEffort, None);
+    let mut offer =
+        |message| terminal.session.offer_untracked(terminal.at(), message, false, Matching::BestEffort, None);
     assert_eq!(offer(&today), OfferResult::NotWanted);
     assert_eq!(expect_delivery(offer(&old)).qos, QOS0);
 }

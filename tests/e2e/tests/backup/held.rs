@@ -20,9 +20,7 @@ fn schedule(site: &Site, when: &str, payload: &str) -> u64 {
 /// Runs a command on the machine of node 1, on which an hour has passed.
 fn an_hour_later(site: &mut Site, mut command: Command) -> Value {
     site.shift_clock(1, 3_600);
-    crate::backup::json(
-        command.envs(site.cluster.node(1).machine().unwrap().environment()).output().unwrap(),
-    )
+    crate::backup::json(command.envs(site.cluster.node(1).machine().unwrap().environment()).output().unwrap())
 }
 
 fn pushes(releases: &Value) -> Vec<u64> {

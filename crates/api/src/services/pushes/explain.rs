@@ -504,7 +504,10 @@ mod tests {
         let (waiting, words) = pending(InFlightStatus { edge, holds: false, known: true });
         assert_eq!(waiting, Explanation::Waiting);
         assert!(words.contains("edge 3") && words.contains("7 earlier pushes"), "{words}");
-        assert_eq!(pending(InFlightStatus { edge: None, holds: false, known: true }).0, Explanation::NotConnected);
+        assert_eq!(
+            pending(InFlightStatus { edge: None, holds: false, known: true }).0,
+            Explanation::NotConnected
+        );
         assert_eq!(pending(InFlightStatus::default()).0, Explanation::EdgesUnknown);
     }
 }

@@ -158,8 +158,8 @@ impl Dispatcher<'_> {
         let binding = roster.presence().numbered(push.target).filter(|binding| binding.live || push.urgent);
         let node = binding.map(|binding| binding.edge);
         let is_share = self.flight.shares.numbers().contains(push.target);
-        let has_best_effort_elsewhere =
-            push.best_effort && self.relay.has_best_effort_subscribers(message, |edge| is_share || Some(edge) != node);
+        let has_best_effort_elsewhere = push.best_effort
+            && self.relay.has_best_effort_subscribers(message, |edge| is_share || Some(edge) != node);
         let may_be_traced = spans::are_on() && !message.fields().user_properties.is_empty();
         if has_best_effort_elsewhere || may_be_traced {
             return None;
