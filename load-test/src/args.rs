@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 
 use crate::{payload::HEADER_LEN, step::Version};
 
-/// Each has a source address of its own, 127.1.N.1.
+/// The limit keeps `N` in each worker's source address, 127.1.N.1, within one byte.
 pub(crate) const PROCESSES_MAX: i64 = 250;
 
 /// Options of every scenario.
@@ -128,7 +128,7 @@ pub(crate) enum Carrier {
     Wss,
 }
 
-/// A number of clients or messages.
+/// Parses a number of clients or messages, which may contain underscores.
 pub(crate) fn count(text: &str) -> Result<u32, String> {
     match text.replace('_', "").parse() {
         Ok(0) | Err(_) => Err("must be a whole number of at least 1".to_owned()),
@@ -144,7 +144,7 @@ fn not_negative(text: &str) -> Result<f64, String> {
     number(text).filter(|value| *value >= 0.0).ok_or_else(|| "must be a number, at least 0".to_owned())
 }
 
-/// Longest time and highest rate: what is beyond is a typing error.
+/// The largest duration or rate that an option accepts. A larger value is taken for a typing error.
 const NUMBER_MAX: f64 = 1e9;
 
 fn number(text: &str) -> Option<f64> {

@@ -1,39 +1,39 @@
 //! The figures and latencies that a scenario measured. The names of figures stay the same between versions.
 //!
-//! What was timed (`delivery`, `connect`, `push`) has the figures `delivery p50`, `delivery p99`, `delivery p99.9` and
-//! `delivery max` in microseconds, and its whole distribution in [`Outcome::latencies`](crate::outcome::Outcome).
+//! Each timed operation (`delivery`, `connect`, `push`) has figures such as `delivery p50` and `delivery max` in
+//! microseconds, and its whole distribution in [`Outcome::latencies`](crate::outcome::Outcome).
 //!
-//! CPU time includes kernel time. Kernel memory is the growth of kernel objects and socket buffers on the whole machine.
-//! Lost, duplicate and reordered messages are detected by sequence numbers in the payload.
+//! CPU time includes kernel time. Kernel memory is the growth of kernel objects and socket buffers on the whole
+//! machine. Lost, duplicate and reordered messages are detected by sequence numbers in the payload.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{latency::Latencies, outcome::Figure};
 
-/// A second.
+/// Connections per second.
 pub(crate) const CONNECTIONS: &str = "connections";
 pub(crate) const CPU_PER_CONNECTIONS: &str = "CPU-seconds per 1,000 connections";
-/// KiB of the broker's processes.
+/// The memory of the broker's processes, in KiB.
 pub(crate) const RESIDENT_PER_CONNECTION: &str = "resident memory per connection";
-/// KiB. Where the broker is on this machine it is that of both ends.
+/// In KiB, and only for a broker on this machine.
 pub(crate) const KERNEL_PER_CONNECTION: &str = "kernel memory per connection, both ends";
 pub(crate) const CONNECTIONS_LOST: &str = "connections lost";
-/// A second.
+/// Deliveries per second.
 pub(crate) const DELIVERIES: &str = "deliveries";
 pub(crate) const DELIVERIES_PER_CPU_SECOND: &str = "deliveries per CPU-second";
 pub(crate) const CPU_PER_DELIVERIES: &str = "CPU-seconds per million deliveries";
 pub(crate) const LOST: &str = "lost";
 pub(crate) const DUPLICATES: &str = "duplicates";
 pub(crate) const OUT_OF_ORDER: &str = "out of order";
-/// A second.
+/// Accepted pushes per second.
 pub(crate) const PUSHES: &str = "accepted pushes";
 pub(crate) const CPU_PER_PUSHES: &str = "CPU-seconds per million pushes";
 pub(crate) const LEADER_CPU_PER_PUSHES: &str = "leader's CPU-seconds per million pushes";
 pub(crate) const IDLE_CPU: &str = "CPU-seconds per idle minute";
-/// Seconds, from the death of a node.
+/// In seconds since the node was killed.
 pub(crate) const UNTIL_NEXT_PUSH: &str = "time until the next push was accepted";
 
-/// Figures in the order in which they were found, the most important first.
+/// Figures in the order in which they were added. Scenarios add the most important first.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) figures: Vec<Figure>,
@@ -42,13 +42,13 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub(crate) fn add(&mut self, name: &str, value: f64, unit: &str) {
-        // What was divided by nothing says nothing, and JSON cannot hold it.
+        // A division by zero or an unknown input gives a value that is meaningless, and that JSON cannot hold.
         if value.is_finite() {
             self.figures.push(Figure { name: name.to_owned(), value, unit: unit.to_owned() });
         }
     }
 
-    /// The usual quantiles; nothing where nothing was timed.
+    /// Adds the quantiles and the distribution of `times`, unless it is empty.
     pub(crate) fn add_times(&mut self, what: &str, times: Latencies) {
         if times.count() == 0 {
             return;

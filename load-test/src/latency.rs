@@ -5,10 +5,10 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// Longer ones count as this long.
+/// Longer durations are recorded as this one.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// Durations, each to three digits.
+/// A histogram of durations, with three significant digits.
 #[derive(Clone, Debug)]
 pub(crate) struct Latencies(Histogram<u64>);
 
@@ -32,7 +32,7 @@ impl Latencies {
         self.0.len()
     }
 
-    /// The time that a share (0 to 1) of all were within; none were recorded: zero.
+    /// Returns the quantile for a `share` between 0 and 1, or zero if the histogram is empty.
     pub(crate) fn quantile(&self, share: f64) -> Duration {
         Duration::from_nanos(self.0.value_at_quantile(share))
     }
@@ -42,7 +42,7 @@ impl Latencies {
     }
 }
 
-/// As pairs of nanoseconds and how often: a report can be made of a file without knowing the histogram's form.
+/// Writes pairs of nanoseconds and count, so that readers of the file need not know the histogram's layout.
 impl Serialize for Latencies {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0.iter_recorded().map(|at| (at.value_iterated_to(), at.count_at_value())))

@@ -6,53 +6,50 @@ use serde::{Deserialize, Serialize};
 
 use crate::latency::Latencies;
 
-/// How a warning begins when the harness, and not the server, limited the rate.
+/// The start of the warning that the harness, rather than the server, limited the rate.
 pub(crate) const HARNESS_WAS_BUSY: &str = "the load generator limited the rate";
 
 /// One run of one scenario against one broker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// As on the command line.
+    /// The name of the subcommand.
     pub(crate) scenario: String,
-    /// What the user calls the broker: `--name`.
+    /// The broker's name, which `--name` sets.
     pub(crate) broker: String,
-    /// The command that repeats it.
+    /// The command that repeats the run.
     pub(crate) command: String,
-    /// Seconds since the epoch.
+    /// Seconds since the Unix epoch.
     pub(crate) began_at_s: u64,
-    /// What was asked for, in words: clients, QoS, payload and so on.
+    /// The run's settings as names and values, such as clients, QoS and payload.
     pub(crate) conditions: Vec<(String, String)>,
-    /// What was found, the most important first.
+    /// The most important figure comes first.
     pub(crate) figures: Vec<Figure>,
-    /// By what was timed: `delivery`, `connect`, `push`.
+    /// The distribution for each timed operation, such as `delivery`, `connect` or `push`.
     pub(crate) latencies: BTreeMap<String, Latencies>,
-    /// One a second.
     pub(crate) seconds: Vec<Second>,
-    /// Where the server's CPU time went, in the last part of the run that was measured.
+    /// The CPU time of the server's processes in the last measured part of the run.
     #[serde(default)]
     pub(crate) processes: Vec<ProcessTime>,
-    /// What a reader must know before believing it: the harness was the bottleneck, the machine was busy, messages were
-    /// lost.
+    /// Reasons to doubt the result, such as a busy harness, a busy machine or lost messages.
     pub(crate) warnings: Vec<String>,
 }
 
 /// A number with a name that stays the same between versions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Figure {
-    /// As `deliveries per CPU-second`.
     pub(crate) name: String,
     pub(crate) value: f64,
-    /// As `/s`, `µs`, `KiB`; empty for counts.
+    /// For example `/s`, `µs` or `KiB`; empty for counts.
     pub(crate) unit: String,
 }
 
-/// How a run went, for its plots.
+/// The sample of one second of a run, for the plots.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Second {
-    /// Since the run began.
+    /// Seconds since the run began.
     pub(crate) at_s: f64,
     pub(crate) connected: u64,
-    /// In this second.
+    /// `published` and `received` count only this second.
     pub(crate) published: u64,
     pub(crate) received: u64,
     /// CPU time of the broker's processes in this second, kernel time included.
@@ -65,7 +62,7 @@ pub(crate) struct Second {
 pub(crate) struct ProcessTime {
     pub(crate) pid: u32,
     pub(crate) cpu_s: f64,
-    /// Seconds of each thread, by their names, the oldest first. Those that ended meanwhile count in `cpu_s` only.
+    /// The CPU-seconds of the threads with each name, oldest first. Threads that have exited count only in `cpu_s`.
     pub(crate) threads: BTreeMap<String, Vec<f64>>,
 }
 

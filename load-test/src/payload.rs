@@ -2,25 +2,24 @@
 
 use standard_push::{Stamp, text};
 
-/// Bytes that every payload begins with.
 pub(crate) const HEADER_LEN: usize = 24;
 
-/// `CLd1`: what does not begin with it was not sent by this harness.
+/// `CLd1`, which marks a payload as sent by this harness.
 const MAGIC: u32 = 0x434c_6431;
 
-/// The begin of a payload: magic, stream, number, due; big-endian.
+/// The start of a payload: the magic number, then these fields, all big-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    /// The publisher.
+    /// The publisher's number.
     pub(crate) stream: u32,
-    /// Counts from 0 in each stream.
+    /// The sequence number, which starts at 0 in each stream.
     pub(crate) number: u64,
-    /// When it was to be sent, `CLOCK_MONOTONIC`.
+    /// When the message was due to be sent, on `CLOCK_MONOTONIC`.
     pub(crate) due_ns: u64,
 }
 
 impl Header {
-    /// Over the begin of `payload`, which has at least [`HEADER_LEN`] bytes.
+    /// Overwrites the start of `payload`, which must have at least [`HEADER_LEN`] bytes.
     pub(crate) fn write(self, payload: &mut [u8]) {
         payload[..4].copy_from_slice(&MAGIC.to_be_bytes());
         payload[4..8].copy_from_slice(&self.stream.to_be_bytes());
@@ -35,7 +34,7 @@ impl Header {
         text::fill(&mut payload[HEADER_LEN..], seed);
     }
 
-    /// Of a message that this harness sent. The stream of a standard push is its user.
+    /// Returns `None` unless this harness sent the message. The stream of a standard push is its user.
     pub(crate) fn read(payload: &[u8]) -> Option<Self> {
         if payload.starts_with(b"{") {
             let Stamp { user, number, due_ns } = Stamp::read(payload)?;

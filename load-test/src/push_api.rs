@@ -31,20 +31,20 @@ use tonic::{
 };
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// One try. A node itself waits this long for what it is asked to be committed.
+/// The time limit of one attempt, which is as long as a node waits for a commit.
 const TRY_WITHIN: Duration = Duration::from_secs(15);
-/// All tries of one call: longer than any election takes.
+/// The time limit for all attempts of a call, which is longer than any election.
 const CALL_WITHIN: Duration = Duration::from_secs(60);
-/// All tries of the first one, whose address may be wrong.
+/// The time limit of the first call, which is short because the address may be wrong.
 const FIRST_WITHIN: Duration = Duration::from_secs(8);
-/// All tries of a deletion, which may cover millions of terminals.
+/// The time limit of a deletion, which may cover millions of terminals.
 const DELETE_WITHIN: Duration = Duration::from_secs(3_600);
 const PAUSE: Duration = Duration::from_millis(20);
 /// The name in every node's certificate.
 const TLS_NAME: &str = "carillon";
-/// Terminals in one call. Its answer is kept whole, with a few kilobytes for each where there are many edges.
+/// The most terminals in one call. The response is held in memory, at a few kilobytes per terminal with many edges.
 pub(crate) const TERMINALS_PER_CALL: usize = 10_000;
-/// Each credential names all edges.
+/// A page of credentials can be large, because each credential lists all edges.
 const PAGE_LEN_MAX: usize = 64 * 1024 * 1024;
 
 /// How the API is reached: over TLS if a CA is given.
@@ -66,12 +66,12 @@ impl Access {
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
     nodes: Rc<[Node]>,
-    /// The node that is asked next.
+    /// The index of the node that gets the next call.
     at: Rc<Cell<usize>>,
     token: Option<MetadataValue<Ascii>>,
-    /// Calls that were made again.
+    /// The number of retries so far.
     repeated: Rc<Cell<u64>>,
-    /// How long a call is made again.
+    /// The time limit for all attempts of a call.
     patience: Duration,
 }
 
@@ -107,12 +107,11 @@ impl Api {
         Ok(api)
     }
 
-    /// The id of the node that leads.
     pub(crate) async fn leader(&self) -> Result<u64> {
         Ok(self.find_leader().await?.0)
     }
 
-    /// Orders it, and does not wait.
+    /// Starts draining a node, without waiting for the drain to finish.
     pub(crate) async fn drain(&self, id: u64) -> Result<Drains> {
         self.call("drain a node", DrainRequest { id, rate: 0 }, async |channel, request| {
             ClusterClient::new(channel).drain(request).await
@@ -134,7 +133,6 @@ impl Api {
         .await
     }
 
-    /// How many calls had to be made again so far.
     pub(crate) fn repeated(&self) -> u64 {
         self.repeated.get()
     }
@@ -151,7 +149,7 @@ impl Api {
         created.await.map(drop)
     }
 
-    /// Registers terminals, where they are not, and answers what they log in with. At most [`TERMINALS_PER_CALL`].
+    /// Registers the terminals if necessary, and returns their credentials. Takes at most [`TERMINALS_PER_CALL`] ids.
     pub(crate) async fn issue_credentials(&self, app: String, ids: Vec<String>) -> Result<Vec<Credential>> {
         let terminals = ids.len();
         let request = IssueCredentialsRequest { app, ids, ..Default::default() };
@@ -173,7 +171,7 @@ impl Api {
         Ok(issued)
     }
 
-    /// Registers terminals, where they are not.
+    /// Registers terminals in the default app.
     pub(crate) async fn register(&self, ids: impl Iterator<Item = String>) -> Result<()> {
         self.register_in("", ids.map(|id| NewTerminal { id, ..Default::default() })).await
     }
@@ -214,13 +212,12 @@ impl Api {
         deleted.await.map(drop)
     }
 
-    /// Pushes until it is accepted.
     pub(crate) async fn push(&self, request: PushRequest) -> Result<PushResponse> {
         self.call("push", request, async |channel, request| PushesClient::new(channel).push(request).await)
             .await
     }
 
-    /// Each has an outcome of its own, in its place.
+    /// Returns one result for each request, in the same order.
     pub(crate) async fn push_batch(&self, requests: Vec<PushRequest>) -> Result<Vec<PushResult>> {
         let answer = self.call("push a batch", PushBatchRequest { requests }, async |channel, request| {
             PushesClient::new(channel).push_batch(request).await
@@ -228,7 +225,7 @@ impl Api {
         Ok(answer.await?.results)
     }
 
-    /// Pushes what the channel has; answers come as they are ready.
+    /// Streams the requests from the channel. Results arrive as they become ready.
     pub(crate) async fn push_stream(
         &self,
         requests: mpsc::Receiver<PushRequest>,
@@ -251,7 +248,7 @@ impl Api {
         .await
     }
 
-    /// What becomes of pushes from now on.
+    /// Follows the receipts from now on.
     pub(crate) async fn receipts(&self) -> Result<Streaming<ReceiptsResponse>> {
         let request = ReceiptsRequest { from_now: true, ..Default::default() };
         self.call("follow receipts", request, async |channel, request| {
@@ -260,7 +257,7 @@ impl Api {
         .await
     }
 
-    /// Tries node after node until one answers, or refuses for a reason that another try would not change.
+    /// Tries the nodes in turn, until one responds, one refuses the call for good, or `patience` runs out.
     async fn call<M, T, F>(&self, what: &str, message: M, send: F) -> Result<T>
     where
         M: Clone,
@@ -285,7 +282,7 @@ impl Api {
                 node.address
             );
             self.repeated.set(self.repeated.get() + 1);
-            // Others may have gone on to the next node already.
+            // A concurrent call may already have moved on to the next node.
             if self.at.get() == place {
                 self.at.set((place + 1) % self.nodes.len());
             }
@@ -342,7 +339,7 @@ impl Node {
     }
 }
 
-/// Codes that another try would not change. All others say that nothing was done, or that it is not known.
+/// Returns whether a retry would fail the same way. Other codes mean that nothing was done, or the outcome is unknown.
 fn is_refusal(code: Code) -> bool {
     matches!(
         code,

@@ -21,19 +21,17 @@ use mio::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use slab::Slab;
 
-/// Sockets that one look at them can name.
 const EVENTS_MAX: usize = 1_024;
-/// Bytes taken from a socket at a time.
 const READ_LEN: usize = 64 * 1024;
-/// Longest packet; a client that sends a longer one is disconnected.
+/// A client that sends a longer packet is disconnected.
 const PACKET_LEN_MAX: usize = 1024 * 1024;
-/// While a client has not taken so many bytes, nobody is read. So what waits for a client is at most this, what one read
-/// completes, and a batch.
+/// The relay stops reading while any client has this many unsent bytes. A client's buffer therefore holds at most this
+/// amount, plus the packets that one read completes, plus one batch.
 const UNSENT_MAX: usize = 256 * 1024;
 
 const LISTENER: Token = Token(usize::MAX);
 
-// The kind of a packet: the upper half of its first byte.
+// MQTT packet types, from the upper four bits of the first byte.
 const CONNECT: u8 = 1;
 const PUBLISH: u8 = 3;
 const SUBSCRIBE: u8 = 8;
@@ -50,10 +48,9 @@ pub(crate) struct RelayArgs {
     coalesce: u32,
 }
 
-/// Relays until the process is ended.
 pub(crate) fn run(args: RelayArgs) -> anyhow::Result<()> {
     let RelayArgs { listen, coalesce } = args;
-    // As workers do: else the usual limit ends it at 1,000 connections.
+    // The usual soft limit would end the relay at about 1,000 connections.
     let most = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })
         .context("raise the limit of open files")?;
@@ -68,12 +65,11 @@ struct Relay {
     poll: Poll,
     listener: TcpListener,
     connections: Slab<Connection>,
-    /// Those who sent SUBSCRIBE.
     subscribers: Vec<usize>,
-    /// Those who may have sent something that was not read; each once.
+    /// The connections that may have unread data, each listed once.
     readable: VecDeque<usize>,
     buffer: Box<[u8]>,
-    /// Messages on their way to all subscribers: fewer than `coalesce`.
+    /// The messages not yet written to the subscribers, always fewer than `coalesce`.
     batch: Vec<u8>,
     batched: u32,
     coalesce: u32,
@@ -82,11 +78,10 @@ struct Relay {
 struct Connection {
     socket: TcpStream,
     is_v5: bool,
-    /// Is in [`Relay::readable`].
+    /// Whether the connection is in [`Relay::readable`].
     is_readable: bool,
-    /// The begin of a packet whose end has not come.
+    /// The start of an incomplete packet.
     inbox: Vec<u8>,
-    /// What the socket did not take yet.
     unsent: Vec<u8>,
 }
 
@@ -165,8 +160,8 @@ impl Relay {
         self.connections.iter().all(|(_, connection)| connection.unsent.len() < UNSENT_MAX)
     }
 
-    /// Reads once from everybody who has sent something, while there is room for it. What is gathered then leaves,
-    /// however little it is: nothing waits for messages that may never come.
+    /// Reads once from each readable connection while there is room. Then writes the batch even if it is not full,
+    /// because more messages may never come.
     fn read_all(&mut self) {
         for _ in 0..self.readable.len() {
             if self.has_room()
@@ -184,10 +179,10 @@ impl Relay {
             Ok(0) => self.close(slot),
             Ok(len) => {
                 connection.inbox.extend_from_slice(&self.buffer[..len]);
-                // An event comes only after a read that found nothing.
+                // Events are edge-triggered, so the socket must be read until it would block.
                 self.readable.push_back(slot);
                 if let Err(why) = self.handle_packets(slot) {
-                    // Without a standard error there is nobody to tell.
+                    // A failure to print cannot be reported anywhere.
                     let _ = writeln!(io::stderr(), "relay: disconnected a client: {why}");
                     self.close(slot);
                 }
@@ -204,7 +199,6 @@ impl Relay {
         self.readable.retain(|other| *other != slot);
     }
 
-    /// Handles what has come whole.
     fn handle_packets(&mut self, slot: usize) -> Result<(), &'static str> {
         let mut inbox = mem::take(&mut self.connections[slot].inbox);
         let mut done = 0;
@@ -222,7 +216,7 @@ impl Relay {
         let connection = &mut self.connections[slot];
         match packet[0] >> 4 {
             CONNECT => {
-                // The level follows the name, `MQTT` with its length.
+                // The protocol level follows the name `MQTT` and its two length bytes.
                 connection.is_v5 = body.get(6) == Some(&5);
                 let connack: &[u8] = if connection.is_v5 { &[0x20, 3, 0, 0, 0] } else { &[0x20, 2, 0, 0] };
                 connection.send(connack);
@@ -231,7 +225,7 @@ impl Relay {
             PUBLISH => return Err("the client published with QoS 1 or 2, but the relay supports only QoS 0"),
             SUBSCRIBE => {
                 let [high, low, ..] = *body else { return Err("the client's SUBSCRIBE has no packet id") };
-                // As if there was one filter, with QoS 0.
+                // The SUBACK always grants one filter with QoS 0.
                 let suback: &[u8] =
                     if connection.is_v5 { &[0x90, 4, high, low, 0, 0] } else { &[0x90, 3, high, low, 0] };
                 connection.send(suback);
@@ -240,7 +234,7 @@ impl Relay {
                 }
             }
             PINGREQ => connection.send(&[0xD0, 0]),
-            // The client closes when it sees this; if it is gone already, that is seen too.
+            // The client closes its end in response. If it has already gone, the next read notices.
             DISCONNECT => drop(connection.socket.shutdown(Shutdown::Write)),
             _ => {}
         }
@@ -268,7 +262,6 @@ impl Relay {
 }
 
 impl Connection {
-    /// In order, behind what waits already.
     fn send(&mut self, bytes: &[u8]) {
         let taken = if self.unsent.is_empty() { write(&mut self.socket, bytes) } else { 0 };
         self.unsent.extend_from_slice(&bytes[taken..]);
@@ -280,7 +273,7 @@ impl Connection {
     }
 }
 
-/// How many bytes the socket took. A broken one takes them all: that it is broken is seen when it is read.
+/// Returns the number of bytes written. A broken socket counts as accepting all, and the next read detects the error.
 fn write(socket: &mut TcpStream, bytes: &[u8]) -> usize {
     let mut taken = 0;
     while taken < bytes.len() {
@@ -294,7 +287,7 @@ fn write(socket: &mut TcpStream, bytes: &[u8]) -> usize {
     taken
 }
 
-/// Of the packet that `bytes` begins with: the length of its fixed header, and of all of it. `None`: more has to come.
+/// Returns the header length and total length of the first packet in `bytes`, or `None` if it is incomplete.
 fn first_packet(bytes: &[u8]) -> Result<Option<(usize, usize)>, &'static str> {
     let mut body_len = 0;
     for (at, byte) in bytes.iter().skip(1).take(4).enumerate() {
@@ -317,7 +310,7 @@ mod tests {
 
     use super::*;
 
-    /// So long that only a relay that does not answer reaches it.
+    /// Only a relay that does not respond reaches this limit.
     const LIMIT: Duration = Duration::from_secs(20);
 
     fn client(address: SocketAddr) -> TcpStream {

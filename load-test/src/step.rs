@@ -22,33 +22,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::latency::Latencies;
 
-/// Of a line in a file of credentials: three strings of MQTT.
+/// The longest line in a file of credentials, which holds three MQTT strings.
 pub(crate) const CREDENTIAL_LEN_MAX: usize = 3 * 64 * 1024;
 
-/// What a worker is, told first.
+/// The first message to a worker: its broker and its clients.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Assignment {
     pub(crate) target: Target,
     pub(crate) groups: Vec<Group>,
-    /// Publishers of all workers: streams are numbered `0..publishers`.
+    /// The number of publishers in all workers. Streams are numbered `0..publishers`.
     pub(crate) publishers: u32,
-    /// Bytes of a PUBLISH payload; at least [`crate::payload::HEADER_LEN`].
+    /// At least [`crate::payload::HEADER_LEN`].
     pub(crate) payload_len: usize,
-    /// Waits so long before each look at the sockets, so that more arrives per read. Zero: looks at once.
+    /// A delay before each poll of the sockets, so that each read returns more data.
     pub(crate) read_delay_us: u64,
 }
 
-/// The broker, and how it is spoken to.
+/// The broker, and how clients connect to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Target {
-    /// Client `n` uses address `n % len`, and the next one when it connects again.
+    /// Client `n` first uses address `n % len`, and the next address for each further connection.
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) transport: Transport,
     pub(crate) version: Version,
     pub(crate) keep_alive_s: u16,
-    /// The address that connections come from. One has about 28,000 ports.
+    /// The source address of all connections. One address has about 28,000 ports.
     pub(crate) source: Option<std::net::IpAddr>,
-    /// Lines of `client id,user name,password`; absent: no credentials.
+    /// A file of `client id,user name,password` lines. Without it, clients are anonymous.
     pub(crate) credentials: Option<PathBuf>,
 }
 
@@ -60,12 +60,11 @@ pub(crate) enum Transport {
     WebSocketTls(Tls),
 }
 
-/// Whom to trust.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Tls {
-    /// PEM of the authorities.
+    /// The PEM file of the trusted CAs.
     pub(crate) ca: PathBuf,
-    /// The name the certificate must have.
+    /// The server name that the broker's certificate must have.
     pub(crate) name: String,
 }
 
@@ -75,23 +74,20 @@ pub(crate) enum Version {
     V5,
 }
 
-/// Clients that are alike. They are numbered over all workers.
+/// Clients that behave alike. They are numbered across all workers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Group {
-    /// What steps call it.
     pub(crate) name: GroupName,
-    /// The ones this worker has.
+    /// The numbers of this worker's clients.
     pub(crate) numbers: Range<u32>,
-    /// The client id, in which `{n}` stands for the number. The same in topics and filters.
-    /// With credentials it is that of line `first_credential + n` instead.
+    /// The client id, in which `{n}` stands for the client's number, as it does in topics and filters. With
+    /// credentials, the id comes from line `first_credential + n` instead.
     pub(crate) id: String,
-    /// The line of client 0 in the file of credentials, counted from 0: groups do not share clients.
+    /// The zero-based line of client 0 in the file of credentials. Each group has its own lines.
     pub(crate) first_credential: u32,
-    /// What each subscribes to.
     pub(crate) filter: Option<Filter>,
-    /// Whose messages each must get.
     pub(crate) hears: Hears,
-    /// Where each publishes to; it publishes as stream `n`.
+    /// The topic that each client publishes to. Client `n` sends stream `n`.
     pub(crate) topic: Option<Topic>,
 }
 
@@ -111,70 +107,69 @@ pub(crate) struct Filter {
 pub(crate) struct Topic {
     pub(crate) topic: String,
     pub(crate) qos: u8,
-    /// To how many clients of this worker a message goes. Closed loops count by it.
+    /// The number of this worker's clients that receive each message. A closed loop waits for all of them.
     pub(crate) copies: u32,
 }
 
-/// Which streams a client is sent. Each is followed for loss, duplicates and order.
+/// The streams that a client must receive. Each is checked for loss, duplicates and reordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Hears {
-    /// None.
     Nothing,
-    /// The stream of its own number.
+    /// The stream with the client's own number.
     Own,
     /// The stream of its user, as a device of the standard push; none if it has opted out.
     User,
-    /// All streams, every message.
+    /// Every message of every stream.
     All,
-    /// All streams, but of each message only one of the group's clients in this worker: a shared subscription.
-    /// Order is not followed, for there is none between clients.
+    /// A shared subscription: each message must reach exactly one of the group's clients in this worker. Order is not
+    /// checked, because there is none between clients.
     Shared,
 }
 
-/// What all workers do next. Each ends by itself unless it says otherwise.
+/// An action that all workers perform together. Each step ends by itself, or earlier with `Order::Stop`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
-    /// Connects those of the group that are not connected, and then subscribes.
-    /// Ends when all are, or have failed [`CONNECT_TRIES`] times.
+    /// Connects and subscribes the group's clients that are not connected. Ends when each has succeeded, or has failed
+    /// [`CONNECT_TRIES`] times.
     Connect(Connect),
-    /// Publishers publish; then nothing more is sent, and what is on its way is still received in the next step.
+    /// Publishes messages. Those still in transit at the end are received in the next step.
     Publish(Publish),
-    /// Receives until every stream has what was sent, or nothing has come for `patience_s`.
+    /// Receives until all sent messages have arrived, or nothing has arrived for `patience_s`.
     Drain {
-        /// Messages of each stream, from its first one on.
+        /// The number of messages in each stream since the start of the run.
         sent: Vec<u64>,
         patience_s: f64,
     },
-    /// Keeps connections alive and takes what comes, until the time is over or Stop. With `reconnect` a client whose
-    /// connection ends connects again at once (after a back-off when that fails), and in a Drain that follows, too.
+    /// Keeps connections alive and receives messages. With `reconnect`, a client that loses its connection reconnects
+    /// at once, with a back-off after failures, and also does so in a `Drain` that follows.
     Hold { seconds: f64, reconnect: bool },
-    /// Connections that begin from now on go to these addresses, in place of [`Target::addresses`]. Not empty.
+    /// Replaces [`Target::addresses`] for later connections. The list must not be empty.
     Aim(Vec<SocketAddr>),
-    /// Ends connections.
+    /// Ends the connections of a group.
     Disconnect { group: GroupName, how: Farewell },
-    /// Clients of the group connect and disconnect again, over and over.
+    /// Connects and disconnects the group's clients repeatedly.
     Churn {
         group: GroupName,
         seconds: f64,
-        /// How many are at it at a time.
+        /// The number of clients that connect or disconnect concurrently.
         at_once: u32,
-        /// Connections begun a second, by this worker. Absent: as fast as it goes.
+        /// This worker's new connections per second, or `None` for no limit.
         per_second: Option<f64>,
     },
 }
 
-/// How often a client tries to connect in one step.
+/// The most connection attempts of a client in one `Connect` step.
 pub(crate) const CONNECT_TRIES: u32 = 5;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Connect {
     pub(crate) group: GroupName,
-    /// Connections begun a second, by this worker. Absent: as fast as it goes, with `at_once` on their way.
+    /// This worker's new connections per second. With `None`, only `at_once` limits them.
     pub(crate) per_second: Option<f64>,
     pub(crate) at_once: u32,
-    /// Clean start, and no session kept; else a session that lasts for an hour after the connection.
+    /// Whether to use Clean Start and keep no session. Otherwise the session persists, with MQTT 5 for an hour.
     pub(crate) clean: bool,
-    /// Subscribes those that did not resume a session.
+    /// Whether clients subscribe, unless they resume a session.
     pub(crate) subscribe: bool,
     /// Sends the CONNECT of the device library, which needs MQTT 5.
     pub(crate) as_library: bool,
@@ -183,48 +178,47 @@ pub(crate) struct Connect {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Publish {
     pub(crate) seconds: f64,
-    /// Ends earlier when each publisher has sent so many in this step.
+    /// Ends the step early once each publisher has sent this many messages in it.
     pub(crate) messages_each: Option<u64>,
     pub(crate) pace: Pace,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Pace {
-    /// A closed loop: each publisher has at most so many messages outstanding, which not all of `copies` have got.
-    /// Who is not connected is not waited for. Where nobody of this worker hears them, those that are not acknowledged.
+    /// A closed loop: each publisher has at most this many messages that have not reached all `copies` receivers, not
+    /// counting disconnected ones. If this worker has no receivers, the limit applies to unacknowledged messages.
     Outstanding(u32),
-    /// So many messages a second by this worker, evenly over its publishers. Latency counts from when each was due.
+    /// This worker's messages per second, spread evenly over its publishers. Latency counts from when each was due.
     PerSecond(f64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Farewell {
-    /// DISCONNECT, then waits for the broker to close.
+    /// Sends DISCONNECT, and waits for the broker to close the connection.
     Disconnect,
-    /// Closes the socket without a word.
+    /// Resets the connection without DISCONNECT.
     Drop,
 }
 
-/// What the coordinator writes after the assignment.
+/// A message from the coordinator, after the assignment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
     Step(Step),
-    /// Ends the step that is under way, as if its time were over.
+    /// Ends the current step, as if its time were over.
     Stop,
 }
 
-/// What a worker writes.
+/// A message from a worker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// Each second during a step.
+    /// Sent every second during a step.
     Progress(Progress),
-    /// The step is over.
     Done(Box<Tally>),
-    /// The worker cannot go on; it ends.
+    /// The worker has failed for this reason, and exits.
     Failed(String),
 }
 
-/// Counts since the worker began, but for `connected`, which is how many are now.
+/// `published` and `received` are totals since the worker started; `connected` is the current number.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) connected: u64,
@@ -232,44 +226,43 @@ pub(crate) struct Progress {
     pub(crate) received: u64,
 }
 
-/// What happened in one step.
+/// The counts and times of one step.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// When the step began and ended: of a Publish with the last message sent, of a Drain with the last received.
+    /// When the step began and ended. A `Publish` ends with the last message sent, a `Drain` with the last received.
     pub(crate) began_ns: u64,
     pub(crate) ended_ns: u64,
-    /// Connections that got their CONNACK, and from `connect()` to there.
+    /// The number of accepted connections, and their times from `connect()` to CONNACK.
     pub(crate) connected: u64,
     pub(crate) connecting: Latencies,
-    /// When the last of these got it; none did: zero.
+    /// The time of the last accepting CONNACK, or 0 if there was none.
     pub(crate) last_connected_ns: u64,
-    /// From the end of a connection that nobody asked for until the client was ready again.
+    /// The times from losing a connection until the client was ready again.
     pub(crate) away: Latencies,
-    /// Of these, those that resumed a session.
+    /// The number of accepted connections that resumed a session.
     pub(crate) resumed: u64,
-    /// Tries that failed, and connections that ended without being asked to, by reason.
+    /// Failed attempts and refused messages, and lost connections, each counted by reason.
     pub(crate) failed: BTreeMap<String, u64>,
     pub(crate) lost: BTreeMap<String, u64>,
     pub(crate) subscribed: u64,
     pub(crate) published: u64,
-    /// PUBACK or PUBCOMP.
+    /// The number of messages confirmed by PUBACK or PUBCOMP.
     pub(crate) acknowledged: u64,
-    /// PUBLISH packets, however often a message came.
+    /// The number of PUBLISH packets, including duplicates.
     pub(crate) received: u64,
     pub(crate) bytes_received: u64,
-    /// From when a message was due to when it was read.
+    /// The times from when each message was due until it was read.
     pub(crate) latency: Latencies,
-    /// But for what a broker repeats with QoS 2 before it releases a message: a client takes that for the same.
+    /// Excludes QoS 2 messages that the broker repeats before releasing them, which a client discards.
     pub(crate) duplicates: u64,
-    /// First deliveries that came after a newer message of their stream.
+    /// First deliveries that arrived after a newer message of their stream.
     pub(crate) out_of_order: u64,
-    /// After a Drain: what never came.
+    /// The messages that never arrived. Only a `Drain` sets this.
     pub(crate) missing: u64,
-    /// Messages of each stream since the worker began, of its own publishers: zero for others.
+    /// The number of messages in each stream since the worker started; 0 for the streams of other workers.
     pub(crate) sent: Vec<u64>,
-    /// CPU time of the worker, and what share of the step it did not wait.
+    /// The worker's CPU time, and the share of the step in which it was not waiting.
     pub(crate) cpu_s: f64,
     pub(crate) busy: f64,
-    /// Resident memory of the worker at the end.
     pub(crate) resident_kib: u64,
 }

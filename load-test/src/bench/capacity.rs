@@ -13,21 +13,21 @@ use crate::{
 
 const CORES: [usize; 4] = [2, 4, 8, 16];
 
-/// Threads of a control node that do not become more with the cores, and how many there are of each.
+/// The name and number of a control node's threads whose number does not grow with the cores.
 const FIXED_THREADS: [(&str, usize); 5] =
     [("apply", 1), ("hub", 1), ("raft", 1), ("log-writer", 1), ("network", 2)];
 
-/// The figure of all the leader's threads together, in microseconds for one piece of work.
+/// The name of the figure for the CPU time of all the leader's threads, in microseconds per operation.
 const LEADER: &str = "CPU time of the leader for each";
 
-/// Something that passes through the leader, and the row that has as much of it as it can.
+/// A kind of operation that passes through the leader, and the row that performs it at the highest rate.
 #[derive(Debug)]
 pub(super) struct Work {
     about: &'static str,
     row: &'static str,
-    /// The figure of how many a second.
+    /// The name of the figure for operations per second.
     rate: &'static str,
-    /// The figure of the CPU-seconds of all processes, and for how many that is.
+    /// The name of the figure for the CPU-seconds of all processes, and the number of operations that it covers.
     cost: (&'static str, f64),
 }
 
@@ -57,13 +57,14 @@ pub(super) fn work_of(row: &Row) -> Option<&'static Work> {
     WORKS.iter().find(|work| work.row == row.name)
 }
 
-/// The numbers of cores for which the rate of this row is wanted.
+/// Returns the core counts on which to measure this row's rate.
 pub(super) fn cores_to_try(row: &Row) -> &'static [usize] {
     if work_of(row).is_some() { &CORES } else { &[] }
 }
 
 impl Work {
-    /// Adds what one piece cost the process `leader`, and its threads: their shares of what it cost all processes.
+    /// Adds the CPU time per operation of the process `leader` and of its fixed threads, by dividing the cost of all
+    /// processes in proportion to their CPU time.
     pub(super) fn add_costs(&self, outcome: &mut Outcome, leader: u32) {
         let all_s: f64 = outcome.processes.iter().map(|process| process.cpu_s).sum();
         let leader = outcome.processes.iter().find(|process| process.pid == leader);
@@ -85,7 +86,7 @@ fn of_thread(name: &str) -> String {
     format!("CPU time of the leader's {name} for each")
 }
 
-/// The rates and the CPU times of those rows that were measured, on a machine with so many cores.
+/// Formats the rates and CPU times of the measured rows. `machine` is this machine's number of cores.
 pub(super) fn tables(all: &[RowResults], machine: usize) -> String {
     let mut rates = Vec::new();
     let mut costs = Vec::new();
@@ -113,13 +114,13 @@ pub(super) fn tables(all: &[RowResults], machine: usize) -> String {
     markdown::table(&rate_columns, &rates) + &markdown::table(&cost_columns, &costs)
 }
 
-/// How many a second a leader with so many cores can do, and what bounds that.
+/// Estimates the operations per second of a leader with `cores` cores, and names the bottleneck.
 fn estimate(found: &RowResults, cores: usize) -> Option<(f64, &'static str)> {
     let rate =
         |figure: &str, threads: usize| Some(threads as f64 * 1e6 / found.value(Subject::Carillon, figure)?);
     let mut bounds = vec![(rate(LEADER, cores)?, "cores")];
     for (name, threads) in FIXED_THREADS {
-        // A thread that is not there under this name would seem to bound nothing.
+        // A missing thread gives no estimate, because ignoring its bound could overstate the rate.
         bounds.push((rate(&of_thread(name), threads)?, name));
     }
     bounds.into_iter().min_by(|a, b| a.0.total_cmp(&b.0))
@@ -133,7 +134,7 @@ mod tests {
         outcome::ProcessTime,
     };
 
-    /// A push costs three nodes 100 µs, of which the leader has half.
+    /// Returns results in which a push costs three nodes 100 µs, half of it on the leader.
     fn pushes(threads: &[(&str, &[f64])]) -> RowResults {
         let mut found = found("push-online", &[(Subject::Carillon, &[16e3]), (Subject::OnCores(2), &[9e3])]);
         let outcome = &mut found.outcomes.get_mut(&Subject::Carillon).expect("a subject")[0];

@@ -15,14 +15,14 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::servers::CLUSTER_SCRIPT;
 
-/// The first that can fsync every write.
+/// The first version of NATS that can fsync every write.
 const NATS_WITH_FSYNC: [u32; 2] = [2, 10];
 
-/// What is measured in a row.
+/// A program that a row measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Subject {
     Carillon,
-    // Carillon and the harness on so many of the machine's cores.
+    // Carillon and the harness, restricted to this number of cores.
     #[value(skip)]
     OnCores(usize),
     Released,
@@ -34,7 +34,7 @@ pub(super) enum Subject {
     Limit,
 }
 
-/// Why somebody has no figure.
+/// Why a subject has no figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Absence {
     NotInstalled,
@@ -72,13 +72,13 @@ pub(super) struct ContestantArgs {
     with: Vec<Subject>,
 }
 
-/// Those that take part.
+/// The programs that take part in a run.
 #[derive(Debug)]
 pub(super) struct Lineup<'a> {
     args: &'a ContestantArgs,
-    /// Of the programs beside Carillon that are given and wanted.
+    /// The version of each given and selected program, except the Carillon under test.
     versions: BTreeMap<Subject, String>,
-    /// Of the machine.
+    /// The machine's number of cores.
     cores: usize,
 }
 
@@ -143,7 +143,7 @@ impl ContestantArgs {
 }
 
 impl<'a> Lineup<'a> {
-    /// It is an error when a program that was given does not run.
+    /// Fails if a selected program does not run.
     pub(super) fn new(args: &'a ContestantArgs, cores: usize) -> Result<Self> {
         ensure!(
             args.carillon.is_file(),
@@ -161,8 +161,8 @@ impl<'a> Lineup<'a> {
         Ok(Self { args, versions, cores })
     }
 
-    /// Who is measured beside Carillon and its release, of these `others`, and why the rest is not. Carillon runs on each
-    /// number of `cores` too that is less than the machine has.
+    /// Returns the subjects to measure, and why the rest are absent. The candidates are Carillon, its release,
+    /// `others`, and Carillon on each count in `cores` that is below the machine's.
     pub(super) fn of(
         &self,
         others: impl Iterator<Item = Subject>,
@@ -185,7 +185,7 @@ impl<'a> Lineup<'a> {
         self.args.program(subject).with_context(|| format!("no program was given for {subject}"))
     }
 
-    /// Today's script may use options that a release does not have.
+    /// The release may have its own script, because the current one may use options that the release lacks.
     pub(super) fn cluster_script(&self, subject: Subject) -> &Path {
         let own = self.args.released_cluster.as_deref().filter(|_| subject == Subject::Released);
         own.unwrap_or(Path::new(CLUSTER_SCRIPT))
@@ -196,7 +196,7 @@ impl<'a> Lineup<'a> {
         numbers.map_while(|number| number.parse::<u32>().ok()).ge(NATS_WITH_FSYNC)
     }
 
-    /// What results call it.
+    /// Returns the subject's name in the results.
     pub(super) fn name(&self, subject: Subject) -> String {
         match subject {
             Subject::Nats if self.nats_can_fsync() => "NATS, 3 replicas with fsync".to_owned(),
@@ -205,7 +205,7 @@ impl<'a> Lineup<'a> {
         }
     }
 
-    /// Of those beside Carillon, as part of a sentence.
+    /// Lists the compared programs with their versions, as part of a sentence.
     pub(super) fn versions(&self) -> String {
         let all: Vec<_> =
             self.versions.iter().map(|(subject, version)| format!("{subject} {version}")).collect();
@@ -224,7 +224,7 @@ fn version(subject: Subject, program: &Path) -> Result<String> {
     })
 }
 
-/// The first word that looks like one.
+/// Returns the first word that looks like a version number.
 fn version_in(text: &str) -> Option<&str> {
     let mut words = text.split_whitespace().map(|word| word.trim_start_matches('v'));
     words.find(|word| word.starts_with(|first: char| first.is_ascii_digit()) && word.contains('.'))

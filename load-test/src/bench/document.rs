@@ -16,14 +16,12 @@ use super::{
 };
 use crate::outcome::HARNESS_WAS_BUSY;
 
-/// Names of the marks in the document.
 const SUMMARY: &str = "make bench";
 const CAPACITY: &str = "make bench, one control group";
 
 /// Where the CPU time went on one earlier commit, and what further gains would take.
 const PROFILES: &str = include_str!("profiles.md");
 
-/// Who reads the tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reader {
     /// The benchmark page shows only what was measured, to two significant digits.

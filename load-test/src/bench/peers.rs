@@ -16,10 +16,10 @@ use super::{
     servers::{Launch, Server, make},
 };
 
-/// A cluster that has not formed yet may not respond to a CONNECT.
+/// The time limit for a CONNACK. A cluster that has not formed yet may never send one.
 const CONNACK_LIMIT: Duration = Duration::from_secs(5);
 
-/// It keeps nothing on disk.
+/// Starts Mosquitto without persistence.
 pub(super) fn mosquitto(program: &Path, dir: &Path) -> Result<Server> {
     let [mqtt] = ports::free()?;
     let config = format!(
@@ -36,7 +36,7 @@ pub(super) fn mosquitto(program: &Path, dir: &Path) -> Result<Server> {
     Server::start(vec![launch(program, &dir.join("mosquitto.conf"), &config, mqtt)?], dir, takes_clients)
 }
 
-/// It keeps nothing on disk, as it is given no `storage_dir`.
+/// Starts FlashMQ without a `storage_dir`, and so without persistence.
 pub(super) fn flashmq(program: &Path, dir: &Path) -> Result<Server> {
     let [mqtt] = ports::free()?;
     let config = format!(
@@ -57,7 +57,7 @@ pub(super) fn flashmq(program: &Path, dir: &Path) -> Result<Server> {
     Server::start(vec![launch(program, &dir.join("flashmq.conf"), &config, mqtt)?], dir, takes_clients)
 }
 
-/// As in the configuration that it comes with, but for more connections and no pause between them.
+/// Starts rumqttd with its bundled configuration, but with more connections and no pause between them.
 pub(super) fn rumqttd(program: &Path, dir: &Path) -> Result<Server> {
     let [mqtt] = ports::free()?;
     let config = format!(
@@ -80,7 +80,7 @@ pub(super) fn rumqttd(program: &Path, dir: &Path) -> Result<Server> {
     Server::start(vec![launch(program, &dir.join("rumqttd.toml"), &config, mqtt)?], dir, takes_clients)
 }
 
-/// Three nodes, each with a replica of every message on its disk.
+/// Starts three NATS nodes, each of which stores a replica of every message on disk.
 pub(super) fn nats(program: &Path, fsync: bool, dir: &Path) -> Result<Server> {
     let routes: [SocketAddr; 3] = ports::free()?;
     let urls = routes.map(|route| format!("\"nats://{route}\"")).join(", ");
@@ -99,13 +99,13 @@ pub(super) fn nats(program: &Path, fsync: bool, dir: &Path) -> Result<Server> {
     };
     let mut server =
         Server::start(routes.iter().enumerate().map(node).collect::<Result<_>>()?, dir, takes_clients)?;
-    // Each subscription is replicated, and many at once are not answered in time.
-    // Subscribing then takes long enough to warm it up.
+    // NATS replicates each subscription, and times out if many arrive at once. With few at a time, subscribing takes
+    // long enough to serve as the warm-up.
     server.arguments.extend(["--connecting", "8", "--warm-up", "0"].map(str::to_owned));
     Ok(server)
 }
 
-/// All of them take the file of their configuration with `-c`.
+/// Writes the configuration to `path`, and builds the command. All these brokers take the file with `-c`.
 fn launch(program: &Path, path: &Path, config: &str, mqtt: SocketAddr) -> Result<Launch> {
     path.parent().map(make).transpose()?;
     fs::write(path, config).with_context(|| format!("write {}", path.display()))?;
@@ -114,7 +114,6 @@ fn launch(program: &Path, path: &Path, config: &str, mqtt: SocketAddr) -> Result
     Ok(Launch { command, mqtt })
 }
 
-/// Whether a CONNECT is accepted.
 fn takes_clients(mqtt: SocketAddr) -> bool {
     const CONNECT: &[u8] = b"\x10\x11\x00\x04MQTT\x04\x02\x00\x3c\x00\x05ready";
     const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];

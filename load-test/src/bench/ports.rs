@@ -10,7 +10,7 @@ use anyhow::{Result, anyhow};
 
 const RANGE: Range<u16> = 23_000..32_000;
 
-/// Loopback addresses that are free, and never the same twice: connections to the last server linger.
+/// Returns free loopback addresses. The ports rotate, because connections to the previous server linger.
 pub(super) fn free<const COUNT: usize>() -> Result<[SocketAddr; COUNT]> {
     let addresses = std::iter::repeat_with(next).take(RANGE.len()).filter(is_free);
     let addresses: Vec<SocketAddr> = addresses.take(COUNT).collect();
@@ -19,7 +19,7 @@ pub(super) fn free<const COUNT: usize>() -> Result<[SocketAddr; COUNT]> {
         .map_err(|_| anyhow!("fewer than {COUNT} ports are free between {} and {}", RANGE.start, RANGE.end))
 }
 
-/// Each process begins elsewhere.
+/// The first port depends on the process id, so that concurrent runs rarely collide.
 fn next() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let span = RANGE.end - RANGE.start;

@@ -11,14 +11,14 @@ use anyhow::{Context as _, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A process that was asked to end is killed after this.
+/// The time between SIGTERM and SIGKILL.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Between looks at a process.
+/// The interval at which a child process is polled.
 const LOOK: Duration = Duration::from_millis(20);
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// From now on SIGINT and SIGTERM do not end this process, but what it waits for, so that it can clean up.
+/// Makes SIGINT and SIGTERM interrupt the waits in this module instead of ending the process, so that it can clean up.
 pub(super) fn catch_signals() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let entered = runtime.enter();
@@ -34,12 +34,11 @@ pub(super) fn catch_signals() -> Result<()> {
     Ok(())
 }
 
-/// Whether to end.
 pub(super) fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Waits until the process ends by itself; stops it when that takes too long.
+/// Waits for the child to exit. Stops it and fails after `limit`, or on a signal.
 pub(super) fn wait(child: &mut Child, limit: Duration) -> Result<ExitStatus> {
     let deadline = Instant::now() + limit;
     loop {
@@ -57,7 +56,7 @@ pub(super) fn wait(child: &mut Child, limit: Duration) -> Result<ExitStatus> {
     }
 }
 
-/// Until `is_ready`, while the process runs.
+/// Waits until `is_ready` returns true. Fails if the child exits, after `limit`, or on a signal.
 pub(super) fn wait_ready(child: &mut Child, limit: Duration, is_ready: impl Fn() -> bool) -> Result<()> {
     let deadline = Instant::now() + limit;
     while !is_ready() {
@@ -75,12 +74,12 @@ pub(super) fn wait_ready(child: &mut Child, limit: Duration, is_ready: impl Fn()
     Ok(())
 }
 
-/// SIGTERM, and SIGKILL where that does not help.
+/// Sends SIGTERM, and SIGKILL if the child does not exit in time.
 pub(super) fn stop(child: &mut Child) {
     if !matches!(child.try_wait(), Ok(None)) {
         return;
     }
-    // Errors mean that it has ended meanwhile.
+    // An error means that the child has already exited.
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
     let deadline = Instant::now() + STOP_LIMIT;
     while matches!(child.try_wait(), Ok(None)) && Instant::now() < deadline {

@@ -38,7 +38,7 @@ impl RowResults {
         self.outcomes.values().flatten()
     }
 
-    /// The median over the rounds.
+    /// Returns the median over all rounds.
     pub(super) fn value(&self, subject: Subject, figure: &str) -> Option<f64> {
         let values = self.outcomes.get(&subject)?.iter().filter_map(|outcome| outcome.figure(figure));
         Spread::of(values).map(|spread| spread.median)

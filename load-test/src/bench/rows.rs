@@ -8,31 +8,31 @@ use crate::figures::{
     RESIDENT_PER_CONNECTION, UNTIL_NEXT_PUSH,
 };
 
-/// Pushes for each fsync of the leader's log: `bench` adds it to what a push scenario finds.
+/// The pushes per fsync of the leader's log. `bench` adds this figure to the result of a push scenario.
 pub(super) const PUSHES_PER_FSYNC: &str = "pushes per fsync";
 
-/// One scenario, and who is measured with it.
+/// A scenario, and the programs that are measured with it.
 #[derive(Debug)]
 pub(super) struct Row {
-    /// For `--only`, and for the names of files.
+    /// The name for `--only` and for result files.
     pub(super) name: &'static str,
     pub(super) about: &'static str,
-    /// As after `carillon-load`.
+    /// The arguments of `carillon-load`.
     pub(super) scenario: &'static str,
     pub(super) carillon: Carillon,
-    /// Other brokers that can do the same. The released Carillon is in every row.
+    /// The other brokers that support the scenario. The released Carillon takes part in every row.
     pub(super) peers: &'static [Subject],
-    /// The same through the relay that only copies bytes, as after `carillon-load`.
+    /// The arguments of `carillon-load` for the same load on the relay that only copies bytes.
     pub(super) limit: Option<&'static str>,
     pub(super) measures: &'static [Measure],
-    /// Measurements in a round: more where one gives a single sample.
+    /// The measurements per round: more than one if a measurement yields a single sample.
     pub(super) repeats: u32,
     /// A factor for the duration, for example where tables take longer to be flushed for the first time.
     pub(super) times_as_long: f64,
 }
 
 impl Row {
-    /// Who is measured beside Carillon and its release.
+    /// Returns the subjects other than Carillon and its release.
     pub(super) fn others(&self) -> impl Iterator<Item = Subject> {
         self.peers.iter().copied().chain(self.limit.map(|_| Subject::Limit))
     }
@@ -42,19 +42,19 @@ impl Row {
     }
 }
 
-/// What of Carillon runs.
+/// How Carillon is deployed for a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Carillon {
-    /// `carillon dev`: one process, as other brokers are.
+    /// `carillon dev`: a single process, like the other brokers.
     One,
-    /// `scripts/cluster.sh up` with so many control nodes, which serve terminals too. The harness gets tokens for its
-    /// clients there.
+    /// `scripts/cluster.sh up` with this number of control nodes, which also serve terminals. Clients log in with
+    /// tokens.
     Nodes(u32),
-    /// The same with three control nodes, and so many edges: terminals connect to these alone.
+    /// A cluster of three control nodes and this number of edges. Terminals connect only to the edges.
     Edges(u32),
 }
 
-/// A figure of the outcome.
+/// A figure that a row reports, with its aims.
 #[derive(Debug)]
 pub(super) struct Measure {
     pub(super) figure: &'static str,
@@ -68,22 +68,22 @@ pub(super) enum Better {
     Less,
 }
 
-/// At least, or at most: as is [`Better`].
+/// A bound for a figure. [`Better`] says whether it is a minimum or a maximum.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Aim {
-    /// So much.
+    /// An absolute value.
     Value(f64),
-    /// So many times as good as the released Carillon in the same run.
+    /// This many times as good as the released Carillon in the same run.
     Released(f64),
-    /// So many times as good as the best other broker in the same run.
+    /// This many times as good as the best other broker in the same run.
     BestPeer(f64),
-    /// This share of what the relay does.
+    /// This share of the relay's result.
     Limit(f64),
-    /// So many times another figure of this row.
+    /// A multiple of another figure of the same row.
     Figure(f64, &'static str),
 }
 
-/// What most rows are.
+/// The defaults for a row.
 const ROW: Row = Row {
     name: "",
     about: "",
@@ -304,7 +304,7 @@ pub(super) const ROWS: &[Row] = &[
         times_as_long: 3.0,
         ..ALONE
     },
-    // At a rate below 20,000 a second, from which on Carillon refuses connections.
+    // The rate stays below 20,000 connections per second, above which Carillon refuses them.
     Row {
         name: "churn",
         about: "CONNECT, CONNACK, DISCONNECT, anonymous",
@@ -320,7 +320,7 @@ pub(super) const ROWS: &[Row] = &[
         measures: &[Measure { figure: CPU_PER_CONNECTIONS, ..LESS }],
         ..ALONE
     },
-    // With an edge apart, so that the leader's CPU time is that of the control role.
+    // The edge is a separate node, so that the leader's CPU time covers only the control role.
     Row {
         name: "churn-edge",
         about: "as `churn-token`, three nodes and an edge",
@@ -337,7 +337,7 @@ pub(super) const ROWS: &[Row] = &[
         measures: &[ACCEPTED, PER_PUSH],
         ..BATCHES
     },
-    // What a delivery costs as there are more subscribers.
+    // The cost of a delivery as the number of subscribers grows.
     Row { name: "fanout-1", about: "fan-out 1 → 1", scenario: "fanout --subscribers 1", ..ALONE },
     Row { name: "fanout-10", about: "fan-out 1 → 10", scenario: "fanout --subscribers 10", ..ALONE },
     Row { name: "fanout-100", about: "fan-out 1 → 100", scenario: "fanout --subscribers 100", ..ALONE },
@@ -347,7 +347,7 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "fanout --subscribers 10000",
         ..ALONE
     },
-    // What a push costs as there are more terminals; the row `push` has 10,000, and `make bench-status` 10 million.
+    // The cost of a push as the number of terminals grows. The row `push` has 10,000, `make bench-status` 10 million.
     Row {
         name: "push-100000",
         about: "as `push`, 100,000 registered",
@@ -366,7 +366,7 @@ pub(super) const ROWS: &[Row] = &[
         measures: &[ACCEPTED, PER_PUSH],
         ..BATCHES
     },
-    // What a delivery of a push to everyone costs as terminals are spread over more edges.
+    // The cost of delivering a push to all terminals as the number of edges grows.
     Row {
         name: "edges-1",
         about: "QoS 1 pushes to 10,000 terminals on 1 edge",

@@ -25,10 +25,10 @@ use crate::{
     report,
 };
 
-/// The longest takes a few minutes: it registers a million terminals.
+/// The time limit of a scenario. The longest registers a million terminals, which takes a few minutes.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// Runs the scenario of a row once. The result is kept, too.
+/// Runs the scenario of a row once, and saves the result in the output directory.
 pub(super) fn run(
     args: &BenchArgs,
     lineup: &Lineup,
@@ -72,13 +72,13 @@ pub(super) fn run(
     if subject == Subject::Limit {
         put_beside_brokers(&mut outcome);
     }
-    // The server is gone when somebody wants to repeat it.
+    // The scenario's own command cannot be repeated, because its server is about to be stopped.
     outcome.command = document::command(row);
     fs::write(&path, serde_json::to_vec(&outcome)?).with_context(|| format!("write {}", path.display()))?;
     Ok(outcome)
 }
 
-/// The relay is compared with brokers: its last condition, which they do not have, goes into its name.
+/// Makes the relay's result comparable with the brokers' `fanout`, by moving its extra, last condition into its name.
 fn put_beside_brokers(outcome: &mut Outcome) {
     outcome.scenario = "fanout".to_owned();
     if let Some((name, value)) = outcome.conditions.pop() {
@@ -86,7 +86,6 @@ fn put_beside_brokers(outcome: &mut Outcome) {
     }
 }
 
-/// What results call it.
 fn name(lineup: &Lineup, row: &Row, subject: Subject) -> String {
     let name = lineup.name(subject);
     match row.carillon {
@@ -97,7 +96,7 @@ fn name(lineup: &Lineup, row: &Row, subject: Subject) -> String {
     }
 }
 
-/// The scenario `limit` has a server of its own.
+/// Starts the subject's server. Returns `None` for the scenario `limit`, which starts its own.
 fn start(lineup: &Lineup, row: &Row, subject: Subject, dir: &Path) -> Result<Option<Server>> {
     let program = || lineup.program(subject);
     let cluster =
@@ -117,10 +116,10 @@ fn start(lineup: &Lineup, row: &Row, subject: Subject, dir: &Path) -> Result<Opt
     server.map(Some)
 }
 
-/// Options of the harness by other means: they are for another cluster.
+/// Environment variables that would point the load generator at another cluster.
 const VARIABLES: [&str; 3] = ["CARILLON_API", "CARILLON_TOKEN", "CARILLON_CA"];
 
-/// The harness in a process of its own. What it prints goes to `path`, and what it says beside that to a log there.
+/// Runs the load generator in a child process. Its standard output goes to `path`, and its errors to a log beside it.
 fn load(arguments: &[&str], path: &Path) -> Result<Outcome> {
     let log = path.with_extension("log");
     let create = |path: &Path| File::create(path).with_context(|| format!("write {}", path.display()));
@@ -135,14 +134,14 @@ fn load(arguments: &[&str], path: &Path) -> Result<Outcome> {
     report::read(path)
 }
 
-/// How far the log of each node has come. A push is one command.
+/// The counters of each node's Raft log. A push is one command.
 struct Logs(Vec<Log>);
 
 struct Log {
     pid: u32,
     leads: bool,
     commands: f64,
-    /// Each ends with an fsync.
+    /// Each write ends with an fsync.
     writes: f64,
 }
 
@@ -160,12 +159,12 @@ impl Logs {
         nodes.iter().map(log).collect::<Result<_>>().map(Self)
     }
 
-    /// Its pid.
+    /// Returns the leader's process id.
     fn leader(&self) -> Option<u32> {
         self.0.iter().find(|log| log.leads).map(|log| log.pid)
     }
 
-    /// Of the node that proposed the most: the leader.
+    /// Uses the counters of the node that proposed the most commands, which is the leader.
     fn commands_per_write_since(&self, before: &Self) -> f64 {
         let grown = self.0.iter().zip(&before.0);
         let grown = grown.map(|(now, then)| (now.commands - then.commands, now.writes - then.writes));

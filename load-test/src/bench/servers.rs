@@ -15,32 +15,31 @@ use serde::Deserialize;
 use super::{ports, process};
 use crate::http;
 
-/// A server must serve within this.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// And a cluster within this: its script waits for each node.
+/// A cluster gets longer to start, because its script waits for each node.
 const CLUSTER_START_LIMIT: Duration = Duration::from_secs(180);
 
-/// Starts and stops clusters, in a checkout.
+/// The path is relative to the root of a checkout.
 pub(super) const CLUSTER_SCRIPT: &str = "scripts/cluster.sh";
 /// Short, so that a measurement includes the cost of purging, as a cluster's steady state does.
 const RETENTION: [(&str, &str); 1] = [("CARILLON_PUSH__RETENTION", "2s")];
 
-/// The end of a log that an error shows.
+/// The number of lines from the end of a log that an error shows.
 const LOG_LINES: usize = 15;
 
-/// A broker that runs. Dropping it stops it and removes its data.
+/// A running broker. Dropping it stops the broker and removes its data.
 #[derive(Debug)]
 pub(super) struct Server {
-    /// None where a script started them.
+    /// Empty if a script started the processes.
     processes: Vec<Child>,
     dir: PathBuf,
-    /// How the harness is told of it.
+    /// The options that point the load generator at this broker.
     pub(super) arguments: Vec<String>,
-    /// Of a cluster of Carillon.
+    /// Empty unless the broker is a Carillon cluster.
     pub(super) nodes: Vec<Node>,
 }
 
-/// What is read of `cluster.json`.
+/// The part of `cluster.json` that is needed here.
 #[derive(Deserialize)]
 struct Cluster {
     nodes: Vec<Node>,
@@ -49,11 +48,10 @@ struct Cluster {
 #[derive(Debug, Deserialize)]
 pub(super) struct Node {
     pub(super) pid: u32,
-    /// Where it tells its metrics.
+    /// The address that serves the metrics.
     pub(super) http: SocketAddr,
 }
 
-/// A process of a broker that is yet to be started.
 #[derive(Debug)]
 pub(super) struct Launch {
     pub(super) command: Command,
@@ -61,7 +59,7 @@ pub(super) struct Launch {
 }
 
 impl Server {
-    /// `carillon dev`, in `dir`.
+    /// Starts `carillon dev` with its data in `dir`.
     pub(super) fn carillon(program: &Path, dir: &Path) -> Result<Self> {
         let [mqtt, api, health, link] = ports::free()?;
         let mut command = Command::new(program);
@@ -73,7 +71,7 @@ impl Server {
         Self::start(vec![Launch { command, mqtt }], dir, |_| http::get(health, "/readyz").is_ok())
     }
 
-    /// A cluster of so many control nodes, and edges that are no control nodes, in `dir`.
+    /// Starts a cluster of `control` control nodes and `edges` dedicated edges in `dir`.
     pub(super) fn cluster(
         program: &Path,
         script: &Path,
@@ -87,7 +85,7 @@ impl Server {
         let mut script = Command::new(script);
         script.args(["up", "--anonymous", "--control", &control.to_string(), "--edges", &edges.to_string()]);
         script.arg("--dir").arg(dir);
-        // The token of another cluster would be taken for that of this one.
+        // An inherited token belongs to another cluster, but would be used for this one.
         script.env("CARILLON", program).envs(RETENTION).env_remove("CARILLON_TOKEN");
         let mut script = spawn(script, dir)?;
         let status = process::wait(&mut script, CLUSTER_START_LIMIT).context("start a cluster")?;
@@ -100,7 +98,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts all, and waits until each `is_ready` at its address.
+    /// Starts all processes, and waits until `is_ready` holds for the MQTT address of each.
     pub(super) fn start(
         launches: Vec<Launch>,
         dir: &Path,
@@ -130,13 +128,13 @@ impl Drop for Server {
     }
 }
 
-/// Ends the cluster in `dir`, if one runs there, and removes everything.
+/// Stops the cluster in `dir`, if one is running, and removes the directory.
 pub(super) fn clear(dir: &Path) {
-    // It has bounds of its own, and goes on when this process is told to stop.
+    // The script has its own time limits. Its own process group lets it finish after Ctrl-C.
     let mut script = Command::new(CLUSTER_SCRIPT);
     script.args(["down", "--dir"]).arg(dir).process_group(0);
     let _ = script.stdin(Stdio::null()).stdout(Stdio::null()).status();
-    // What is left lies where the results are.
+    // A failure only leaves files in the output directory.
     let _ = fs::remove_dir_all(dir);
 }
 
@@ -144,7 +142,7 @@ pub(super) fn make(dir: &Path) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("make the directory {}", dir.display()))
 }
 
-/// In a process group of its own: Ctrl-C reaches this process alone, which then stops the others in order.
+/// Starts the command in its own process group, so that Ctrl-C reaches only this process, which stops the servers.
 fn spawn(mut command: Command, dir: &Path) -> Result<Child> {
     let path = log(dir);
     let output = File::options()
@@ -162,7 +160,7 @@ fn log(dir: &Path) -> PathBuf {
     dir.join("log")
 }
 
-/// For an error: why it is one often stands there.
+/// Returns the last lines of a log for an error message, because they often give the cause.
 pub(super) fn end_of_log(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();

@@ -21,20 +21,20 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Credentials {
     path: PathBuf,
-    /// Made for this run, which removes it.
+    /// Whether this run generated the file, and so must remove it.
     is_ours: bool,
 }
 
 impl Credentials {
-    /// The file must have a line for each client.
+    /// Fails unless the file has a line for each client.
     pub(crate) fn given(path: &Path, clients: u32) -> Result<Self> {
         let credentials = Self { path: path.to_owned(), is_ours: false };
         credentials.ids(clients)?;
         Ok(credentials)
     }
 
-    /// Registers `load-0`, `load-1` and so on, and keeps what they log in with in a file that only its owner can read.
-    /// The clients join the apps in turn; the empty name is the default app.
+    /// Registers `load-0`, `load-1` and so on, and writes their credentials to a file that only its owner can read. The
+    /// clients join the apps in turn; the empty name is the default app.
     pub(crate) async fn issue(api: &Api, clients: u32, apps: &[String]) -> Result<Self> {
         for app in apps.iter().filter(|app| !app.is_empty()) {
             api.create_app(app.clone()).await?;
@@ -65,7 +65,7 @@ impl Credentials {
         &self.path
     }
 
-    /// The client ids of its first lines.
+    /// Returns the client ids of the first `count` lines.
     pub(crate) fn ids(&self, count: u32) -> Result<Vec<String>> {
         let path = self.path.display();
         let file = File::open(&self.path).with_context(|| format!("read the credentials in {path}"))?;
@@ -83,7 +83,7 @@ impl Credentials {
 impl Drop for Credentials {
     fn drop(&mut self) {
         if self.is_ours {
-            // What stays is in a directory for what may be removed, and valid for a day.
+            // A leftover file is in the temporary directory, and its tokens expire after a day.
             let _ = fs::remove_file(&self.path);
         }
     }

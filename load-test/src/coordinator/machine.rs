@@ -4,15 +4,15 @@ use std::fs;
 
 use rustix::param::{clock_ticks_per_second, page_size};
 
-/// Counted since the machine began, but for the memory.
+/// The CPU times are totals since boot; the memory is the current value.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Machine {
-    /// Time there was on all CPUs.
+    /// The total time of all CPUs, including idle time.
     pub(crate) cpu_s: f64,
-    /// Of it, what processes took or the hypervisor gave to other machines. Interrupts are neither: on loopback they are
-    /// the work of server and harness.
+    /// The time that processes used or the hypervisor gave to other machines. Interrupts are excluded, because on
+    /// loopback they are work for the server and the harness.
     pub(crate) taken_s: f64,
-    /// Objects of the kernel, sockets among them, and what sockets buffer.
+    /// The memory of kernel objects, including sockets, and of TCP buffers.
     pub(crate) kernel_kib: u64,
 }
 
@@ -30,16 +30,16 @@ impl Machine {
     }
 }
 
-/// The value of a line such as `Slab:  123 kB`; zero where there is none.
+/// Returns the value of a line such as `Slab:  123 kB`, or 0 if the line is missing.
 pub(super) fn kib(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
-/// Ticks of all CPUs: all there were, and those taken.
+/// Returns the total ticks of all CPUs, and the ticks that processes used or the hypervisor took.
 fn times(stat: &str) -> (u64, u64) {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu ")).unwrap_or_default();
-    // The guests' time after these is part of the first two.
+    // The later fields hold guest time, which the first two already include.
     let mut fields = [0_u64; 8];
     for (field, text) in fields.iter_mut().zip(line.split_whitespace()) {
         *field = text.parse().unwrap_or(0);

@@ -10,20 +10,19 @@ use super::{
 };
 use crate::outcome::ProcessTime;
 
-/// The kernel counts CPU time in hundredths of a second: shares of less than this say little.
+/// The shortest interval with meaningful CPU shares, since the kernel counts CPU time in hundredths of a second.
 const TELLING: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Meter {
     server: Processes,
     workers: Processes,
-    /// This process.
     coordinator: Processes,
-    /// Whether the server is on this machine, so that the kernel's memory is that of both ends.
+    /// Whether the server is on this machine, in which case kernel memory covers both ends of each connection.
     is_local: bool,
 }
 
-/// A moment to measure from.
+/// The counters at the start of a measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct Mark {
     at: Instant,
@@ -34,16 +33,16 @@ pub(crate) struct Mark {
     machine: Machine,
 }
 
-/// What was taken since a mark. What is not known is not a number, and figures made of it are left out.
+/// The resources used since a mark. An unknown value is NaN, and figures computed from it are left out.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
-    /// Of the server's processes, kernel time included.
+    /// The CPU time of the server's processes, including kernel time.
     pub(crate) cpu_s: f64,
     pub(crate) resident_growth_kib: f64,
     pub(crate) kernel_growth_kib: f64,
-    /// What share of the time this process worked.
+    /// The share of the interval in which this process used a CPU.
     pub(crate) coordinator_busy: f64,
-    /// What share of the machine's CPU time neither the server nor the harness took, and nobody had left.
+    /// The share of the machine's CPU time that went to anything but the server and the harness.
     pub(crate) noise: f64,
 }
 
@@ -72,7 +71,6 @@ impl Meter {
         }
     }
 
-    /// What each of the server's processes took, and in which threads.
     pub(crate) fn processes_since(&self, mark: &Mark) -> Vec<ProcessTime> {
         self.server.threads().iter().zip(&mark.server_threads).map(|(now, then)| now.since(then)).collect()
     }
@@ -92,7 +90,7 @@ impl Meter {
             resident_growth_kib: known(growth(mark.server.resident_kib, now.server.resident_kib), has_server),
             kernel_growth_kib: known(growth(mark.machine.kernel_kib, now.machine.kernel_kib), self.is_local),
             coordinator_busy: known(coordinator_s / elapsed.as_secs_f64(), is_long),
-            // A server on this machine whose processes are not known is among the others.
+            // A local server with unknown process ids would count as noise.
             noise: known(
                 others_s / (now.machine.cpu_s - mark.machine.cpu_s),
                 is_long && (has_server || !self.is_local),

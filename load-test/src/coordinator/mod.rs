@@ -36,19 +36,19 @@ use crate::{
     step::{Connect, Farewell, Group, GroupName, Pace, Publish, Step, Tally},
 };
 
-/// Clients that connect at a time.
+/// The default number of clients that connect concurrently.
 const CONNECTING: u32 = 200;
-/// What is on its way comes within this after the last that came, or is lost.
+/// Outstanding messages count as lost once nothing has arrived for this long.
 const PATIENCE_S: f64 = 5.0;
-/// Work that is done while workers hold connections ends by itself, long before.
+/// Effectively unlimited: the coordinator stops the hold when its own work is done.
 const HOLD_S_MAX: f64 = 7.0 * 86_400.0;
-/// A worker that waited less could not keep up, and others that took more of the machine disturbed.
+/// A run warns if a harness process was busier than `BUSY_MAX`, or others used more of the machine than `NOISE_MAX`.
 const BUSY_MAX: f64 = 0.85;
 const NOISE_MAX: f64 = 0.1;
-/// Below this share of the rate that was asked for, the result says so.
+/// A run warns if it reaches less than this share of the requested rate.
 pub(crate) const RATE_REACHED: f64 = 0.98;
 
-/// A run that is under way. Dropping it ends its processes.
+/// A run in progress. Dropping it kills the workers.
 #[derive(Debug)]
 pub(crate) struct Run {
     workers: Workers,
@@ -57,10 +57,10 @@ pub(crate) struct Run {
     meter: Meter,
     watch: Watch,
     api: Option<Api>,
-    /// Kept until the end, for workers that read it.
+    /// Kept until the run ends, because the workers read the file.
     credentials: Option<Credentials>,
     nodes: Vec<Node>,
-    /// Messages that were sent over the API instead of by workers.
+    /// The number of messages sent through the API instead of by workers.
     pushed: Rc<Cell<u64>>,
     outcome: Outcome,
 }
@@ -73,12 +73,12 @@ pub(crate) struct Phase {
 }
 
 impl Run {
-    /// Connects those of a group that are not connected. It is an error when nobody can.
+    /// Connects the clients of a group that are not connected. Fails if none can connect.
     pub(crate) async fn connect(&mut self, connect: Connect) -> Result<Tally> {
         let group = connect.group;
         let mut tally = self.step(Step::Connect(connect)).await?;
         let clients = self.clients(group);
-        // Who was lost meanwhile and came back counts once.
+        // A client that lost its connection and reconnected counts only once.
         tally.connected = tally.connected.min(clients);
         if tally.connected == 0 {
             let why = tally.failed.keys().next().map_or("no reason is known", String::as_str);
@@ -94,19 +94,19 @@ impl Run {
         Ok(tally)
     }
 
-    /// How a group connects unless a scenario wants it otherwise: without a session that stays, and subscribing.
+    /// Returns the default way to connect a group: with a clean session, and subscribing.
     pub(crate) fn usual(&self, group: GroupName) -> Connect {
         let per_second = self.load.connect_rate;
         let at_once = self.load.connecting.unwrap_or(CONNECTING);
         Connect { group, per_second, at_once, clean: true, subscribe: true, as_library: false }
     }
 
-    /// Clients that connect from now on do so to these nodes.
+    /// Directs all later connections to these nodes.
     pub(crate) async fn aim_at(&mut self, nodes: &[Node], carrier: Carrier) -> Result<()> {
         self.step(Step::Aim(site::addresses(nodes, carrier)?)).await.map(drop)
     }
 
-    /// Ends all connections of a group, and the sessions that would outlive them.
+    /// Disconnects a group, and deletes its persistent sessions by connecting once with Clean Start.
     pub(crate) async fn forget(&mut self, group: GroupName) -> Result<()> {
         self.step(Step::Disconnect { group, how: Farewell::Disconnect }).await?;
         let clean = Connect { subscribe: false, ..self.usual(group) };
@@ -115,7 +115,7 @@ impl Run {
         Ok(())
     }
 
-    /// Publishes for as long as the user says, first without counting it, and waits until everything has come.
+    /// Publishes for the warm-up and then for the measured time, and waits for the deliveries.
     pub(crate) async fn publish(&mut self) -> Result<Phase> {
         let pace = self.load.rate.map_or(Pace::Outstanding(self.load.outstanding), Pace::PerSecond);
         let publish = |seconds| Publish { seconds, messages_each: None, pace };
@@ -134,18 +134,18 @@ impl Run {
         Ok(self.measured(tally, &mark))
     }
 
-    /// Receives until each stream has as many messages as were sent.
+    /// Receives until each stream has delivered as many messages as `sent` lists.
     pub(crate) async fn drain(&mut self, sent: Vec<u64>) -> Result<Tally> {
         self.step(Step::Drain { sent, patience_s: PATIENCE_S }).await
     }
 
-    /// All workers take a step.
+    /// Runs a step on all workers, and returns the sum of their counts.
     pub(crate) async fn step(&mut self, step: Step) -> Result<Tally> {
         self.begin(&step).await?;
         self.ended().await
     }
 
-    /// Workers hold connections while something else is done.
+    /// Runs `work` while the workers hold their connections.
     pub(crate) async fn hold_during<T>(
         &mut self,
         reconnect: bool,
@@ -204,7 +204,7 @@ impl Run {
         self.meter.mark()
     }
 
-    /// What a part of the run found, with what it took since the mark, and warnings where that cannot be relied on.
+    /// Combines a tally with the cost since `mark`, and adds warnings if the measurement is unreliable.
     pub(crate) fn measured(&mut self, tally: Tally, mark: &Mark) -> Phase {
         let cost = self.meter.since(mark);
         self.outcome.processes = self.meter.processes_since(mark);
@@ -235,7 +235,7 @@ impl Run {
         self.outcome.processes.iter().find(|process| process.pid == node.pid).map(|process| process.cpu_s)
     }
 
-    /// Adds a warning to the result, once.
+    /// Adds a warning to the result, unless it already has the same one.
     pub(crate) fn warn_if(&mut self, is_so: bool, warning: impl FnOnce() -> String) {
         if is_so {
             let warning = warning();
@@ -245,25 +245,23 @@ impl Run {
         }
     }
 
-    /// Clients of a group, in all workers.
+    /// Returns the number of clients in a group, across all workers.
     pub(crate) fn clients(&self, name: GroupName) -> u64 {
         let group = self.groups.iter().find(|group| group.name == name);
         group.map_or(0, |group| group.numbers.len() as u64)
     }
 
-    /// Carillon's API; an error says how to name it.
     pub(crate) fn api(&self) -> Result<Api> {
         self.api.clone().context(
             "this scenario needs Carillon's API: pass --cluster DIR, or --api HOST:PORT with --token",
         )
     }
 
-    /// Where a scenario counts what it pushes, for progress.
+    /// Returns the counter to which a scenario adds its pushes, for the progress display.
     pub(crate) fn pushed(&self) -> Rc<Cell<u64>> {
         self.pushed.clone()
     }
 
-    /// The nodes of `--cluster`.
     pub(crate) fn nodes(&self) -> Result<&[Node]> {
         ensure!(
             !self.nodes.is_empty(),
@@ -272,7 +270,7 @@ impl Run {
         Ok(&self.nodes)
     }
 
-    /// The ids of the subscribers, as the API calls them.
+    /// Returns the terminal ids of the subscribers.
     pub(crate) fn terminals(&self) -> Result<Vec<String>> {
         let credentials = self
             .credentials
@@ -281,7 +279,7 @@ impl Run {
         credentials.ids(self.clients(GroupName::Subscribers) as u32)
     }
 
-    /// Lets the workers go, and makes the result.
+    /// Ends the workers, and builds the result.
     pub(crate) async fn finish(mut self, found: Findings) -> Outcome {
         self.workers.end().await;
         self.outcome.seconds = self.watch.end();
@@ -291,7 +289,7 @@ impl Run {
     }
 }
 
-/// Why connections failed or were lost, the first few.
+/// Lists the first few reasons why connections failed or were lost.
 fn reasons(tally: &Tally) -> String {
     const TOLD_MAX: usize = 3;
     let all = tally.failed.iter().chain(&tally.lost);

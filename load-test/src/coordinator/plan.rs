@@ -20,28 +20,27 @@ use crate::{
     step::{Assignment, Group, Target, Tls, Transport, Version},
 };
 
-/// Who takes part in a scenario.
+/// The clients and message streams of a scenario.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    /// As on the command line.
+    /// The name of the subcommand.
     pub(crate) scenario: &'static str,
-    /// With all of their clients.
+    /// The whole groups, before they are divided among the workers.
     pub(crate) groups: Vec<Group>,
-    /// How many streams of messages there are.
+    /// The number of message streams.
     pub(crate) streams: u32,
-    /// Why all clients must be in one process, where they must.
+    /// The reason why all clients must share one process, if they must.
     pub(crate) one_process_because: Option<&'static str>,
-    /// What is special about it, in words.
+    /// The scenario's own conditions, as names and values for the result.
     pub(crate) conditions: Vec<(String, String)>,
 }
 
-/// A short name that other runs do not have, for topics and client ids.
+/// Returns a short name that differs between runs, for topics and client ids.
 pub(crate) fn tag() -> String {
     format!("{:08x}", now_ns() as u32)
 }
 
 impl Run {
-    /// Finds the broker and starts the workers.
     pub(crate) async fn start(common: &Common, plan: Plan) -> Result<Self> {
         Self::start_in_apps(common, plan, &[String::new()]).await
     }
@@ -101,7 +100,7 @@ impl Run {
     }
 }
 
-/// Gives each group its own part of the credentials, and answers how many clients there are.
+/// Assigns each group its own range of credentials, and returns the total number of clients.
 fn number(groups: &mut [Group]) -> u32 {
     let mut clients = 0;
     for group in groups {
@@ -136,7 +135,7 @@ fn target(common: &Common, site: &Site, credentials: Option<&Credentials>) -> Re
 }
 
 fn assignment(load: &LoadArgs, plan: &Plan, target: &Target, worker: usize, workers: u32) -> Assignment {
-    // One address has too few ports for the connections of several workers.
+    // Each worker gets its own source address, because one address has too few ports for several workers.
     let source = is_local(&target.addresses).then(|| IpAddr::V4(Ipv4Addr::new(127, 1, worker as u8 + 1, 1)));
     Assignment {
         target: Target { source, ..target.clone() },
@@ -147,7 +146,7 @@ fn assignment(load: &LoadArgs, plan: &Plan, target: &Target, worker: usize, work
     }
 }
 
-/// Whether the broker is behind this machine's IPv4 loopback, where any source address may be used.
+/// Returns whether all addresses are IPv4 loopback addresses, which accept any source address in 127.0.0.0/8.
 fn is_local(addresses: &[SocketAddr]) -> bool {
     addresses.iter().all(|address| matches!(address.ip(), IpAddr::V4(ip) if ip.is_loopback()))
 }
@@ -171,7 +170,7 @@ fn conditions(common: &Common, special: Vec<(String, String)>) -> Vec<(String, S
     all
 }
 
-/// The command that repeats this one, without secrets.
+/// Formats the command line for a shell, with the token hidden.
 pub(crate) fn command_line(words: impl Iterator<Item = String>) -> String {
     let mut is_secret = false;
     let mut told = vec!["carillon-load".to_owned()];

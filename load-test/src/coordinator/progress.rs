@@ -12,14 +12,14 @@ use super::server::Usage;
 use crate::{outcome::Second, step::Progress};
 
 const EACH: Duration = Duration::from_secs(1);
-/// Where lines are not written over each other, there are fewer.
+/// The seconds between progress lines if standard error is not a terminal, where lines cannot be overwritten.
 const LINE_EACH_S: usize = 5;
 
 #[derive(Debug)]
 pub(crate) struct Watch {
     began: Instant,
     ticker: Interval,
-    /// The sums at the last tick.
+    /// The totals at the last tick.
     progress: Progress,
     cpu_s: f64,
     seconds: Vec<Second>,
@@ -37,12 +37,12 @@ impl Watch {
         Self { began, ticker, progress, cpu_s: server.cpu_s, seconds, is_terminal }
     }
 
-    /// The next second. May be dropped and called again.
+    /// Waits for the next second. Cancel-safe.
     pub(crate) async fn tick(&mut self) {
         self.ticker.tick().await;
     }
 
-    /// Notes how things stand.
+    /// Records and prints the sample for this second.
     pub(crate) fn note(&mut self, progress: Progress, server: Usage) {
         let second = Second {
             at_s: self.began.elapsed().as_secs_f64(),
@@ -57,7 +57,6 @@ impl Watch {
         self.show(&second);
     }
 
-    /// All seconds.
     pub(crate) fn end(mut self) -> Vec<Second> {
         mem::take(&mut self.seconds)
     }
@@ -72,7 +71,7 @@ impl Watch {
     }
 }
 
-/// What is written next, an error perhaps, does not stand behind the last line.
+/// Clears the progress line, so that later output, such as an error, starts on an empty line.
 impl Drop for Watch {
     fn drop(&mut self) {
         if self.is_terminal {
@@ -90,7 +89,7 @@ fn line(second: &Second) -> String {
     line
 }
 
-/// A run does not end because nobody sees how it goes.
+/// Ignores errors, because a run must not fail when its progress cannot be shown.
 fn write(text: &str) {
     let mut stderr = io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());

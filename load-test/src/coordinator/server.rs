@@ -8,7 +8,7 @@ use rustix::param::clock_ticks_per_second;
 
 use crate::outcome::ProcessTime;
 
-/// CPU time since they began, and resident memory now, of some processes together.
+/// The total CPU time and current resident memory of a set of processes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) cpu_s: f64,
@@ -21,20 +21,20 @@ pub(crate) struct Processes(Vec<Process>);
 #[derive(Debug)]
 struct Process {
     pid: u32,
-    /// What it had taken when it was last seen: a process that is killed has taken that.
+    /// The last CPU time that was read, which still counts after the process is killed.
     cpu_s: f64,
 }
 
-/// CPU time of a process and of its threads, since they began.
+/// The total CPU time of a process and of each of its threads.
 #[derive(Clone, Debug)]
 pub(crate) struct Threads {
     pid: u32,
     cpu_s: f64,
-    /// Name and seconds.
+    /// The name and CPU-seconds of each thread.
     each: BTreeMap<ThreadId, (String, f64)>,
 }
 
-/// When it began, and its number: numbers alone start over, and tell no age.
+/// A thread's start time and id. The id alone does not order threads by age, because ids wrap around.
 type ThreadId = (u64, u32);
 
 impl Threads {
@@ -90,7 +90,7 @@ fn cpu_s(pid: u32) -> Option<f64> {
     seconds(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// Its id, name and CPU time.
+/// Parses a thread's id, name and CPU time from its `stat` file.
 fn thread(stat: &str) -> Option<(ThreadId, (String, f64))> {
     let (id, rest) = stat.split_once(" (")?;
     let (name, fields) = rest.rsplit_once(')')?;
@@ -103,9 +103,9 @@ fn seconds(stat: &str) -> Option<f64> {
     Some(ticks(stat)? as f64 / clock_ticks_per_second() as f64)
 }
 
-/// User and system time of all threads, `utime` and `stime` of proc(5).
+/// Returns the sum of `utime` and `stime` of proc(5).
 fn ticks(stat: &str) -> Option<u64> {
-    // The name may hold anything; what follows its last parenthesis does not.
+    // The name may contain any character, so fields are counted from the last parenthesis.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_whitespace().skip(11).map_while(|field| field.parse::<u64>().ok());
     Some(times.next()? + times.next()?)

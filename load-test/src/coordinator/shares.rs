@@ -9,12 +9,12 @@ use crate::{
     step::{Group, GroupName, Pace, Step},
 };
 
-/// A process may have 20,000 files open on many machines.
+/// Many machines limit a process to 20,000 open files.
 const CLIENTS_PER_PROCESS: u32 = 19_000;
-/// Of a worker that has nobody to do it: nothing is ever due, and nobody divides by zero.
+/// The rate of a worker that has no clients in the group. It is above zero to avoid a division by zero.
 const RATE_MIN: f64 = 1e-3;
 
-/// How many processes there are for so many clients. `one_because` says why there cannot be several.
+/// Returns the number of worker processes for `clients`. `one_because` is the reason why only one is allowed.
 pub(super) fn processes(clients: u32, asked: Option<u32>, one_because: Option<&str>) -> Result<u32> {
     let needed = clients.div_ceil(CLIENTS_PER_PROCESS).max(1);
     let processes = asked.unwrap_or(needed);
@@ -37,7 +37,7 @@ pub(super) fn processes(clients: u32, asked: Option<u32>, one_because: Option<&s
     }
 }
 
-/// The clients of each group that one of `workers` has: neighbours, so that pairs stay together.
+/// Returns one worker's part of each group. The numbers are consecutive, so that pairs stay together.
 pub(super) fn groups(all: &[Group], worker: usize, workers: usize) -> Vec<Group> {
     let part = |group: &Group| Group { numbers: part(&group.numbers, worker, workers), ..group.clone() };
     all.iter().map(part).collect()
@@ -48,7 +48,7 @@ fn part(numbers: &Range<u32>, worker: usize, workers: usize) -> Range<u32> {
     border(worker)..border(worker + 1)
 }
 
-/// The part of a step that a worker has: its rates are in proportion to its clients.
+/// Returns one worker's part of a step, with rates and concurrency in proportion to its clients.
 pub(super) fn step(step: &Step, all: &[Group], worker: usize, workers: usize) -> Step {
     let share = |name: GroupName| {
         let group = all.iter().find(|group| group.name == name);

@@ -15,32 +15,29 @@ use crate::{
     push_api::Access,
 };
 
-/// Where `carillon dev` keeps its admin token, under its data directory.
+/// The default data directory of `carillon dev`, which holds its admin token.
 const DEV_DATA_DIR: &str = "carillon-data";
 const DEV_TOKEN: &str = "admin.token";
 
 #[derive(Debug)]
 pub(crate) struct Site {
-    /// What results call the broker.
+    /// The broker's name in the results.
     pub(crate) name: String,
-    /// Where clients connect.
     pub(crate) addresses: Vec<SocketAddr>,
-    /// The broker's processes; none: not known, or elsewhere.
+    /// The broker's process ids; empty if they are unknown or the broker is remote.
     pub(crate) pids: Vec<u32>,
-    /// PEM.
+    /// The CA certificate, as a PEM file.
     pub(crate) ca: Option<PathBuf>,
-    /// Carillon's API.
     pub(crate) api: Option<Access>,
-    /// Of a cluster that `scripts/cluster.sh` started.
+    /// Empty unless `--cluster` is given.
     pub(crate) nodes: Vec<Node>,
 }
 
-/// `cluster.json`.
+/// The contents of `cluster.json`.
 #[derive(Debug, Deserialize)]
 struct Cluster {
     nodes: Vec<Node>,
     ca: PathBuf,
-    /// The file that has it.
     admin_token: PathBuf,
 }
 
@@ -121,14 +118,13 @@ impl Node {
         self.roles.iter().any(|role| role == "control")
     }
 
-    /// Whether the process with its pid is still this node, and not another that was given the number since.
+    /// Returns whether the process id still belongs to this node, since ids are reused.
     fn is_running(&self) -> bool {
         let command = fs::read(format!("/proc/{}/cmdline", self.pid)).unwrap_or_default();
         let dir = self.log.parent().map(|dir| dir.display().to_string()).unwrap_or_default();
         String::from_utf8_lossy(&command).contains(&format!("{dir}/carillon.toml"))
     }
 
-    /// With SIGKILL.
     pub(crate) fn kill(&self) -> Result<()> {
         let id = self.id;
         ensure!(
@@ -149,13 +145,12 @@ impl Node {
     }
 }
 
-/// The nodes that terminals connect to: those that do nothing else, where there are some.
+/// Returns the nodes that terminals connect to: the dedicated edges, or all nodes if there are none.
 fn doors(nodes: &[Node]) -> Vec<&Node> {
     let edges: Vec<_> = nodes.iter().filter(|node| !node.is_control()).collect();
     if edges.is_empty() { nodes.iter().collect() } else { edges }
 }
 
-/// Where these nodes listen.
 pub(super) fn addresses(nodes: &[Node], carrier: Carrier) -> Result<Vec<SocketAddr>> {
     resolve(&nodes.iter().map(|node| node.address(carrier).to_owned()).collect::<Vec<_>>())
 }
@@ -166,7 +161,7 @@ fn resolve(targets: &[String]) -> Result<Vec<SocketAddr>> {
         let mut found = target.to_socket_addrs().with_context(|| {
             format!("resolve {target:?}; --target takes HOST:PORT, such as 127.0.0.1:1883")
         })?;
-        // One for each name: a broker that listens on one family only would refuse half of the clients.
+        // One address per name, because a broker that listens on only one IP family would refuse half of the clients.
         addresses.extend(found.next());
     }
     if addresses.is_empty() {
@@ -176,7 +171,7 @@ fn resolve(targets: &[String]) -> Result<Vec<SocketAddr>> {
 }
 
 fn api(args: &CarillonArgs) -> Result<Option<Access>> {
-    // An empty variable of the environment is as good as none.
+    // An empty environment variable counts as unset.
     let addresses: Vec<_> = args.api.iter().map(|address| address.trim().to_owned()).collect();
     if addresses.iter().all(String::is_empty) {
         return Ok(None);
@@ -191,7 +186,7 @@ fn api(args: &CarillonArgs) -> Result<Option<Access>> {
     Ok(Some(Access { addresses, token, ca: args.ca.clone() }))
 }
 
-/// That of `carillon dev`, which is for this machine only and never sent elsewhere.
+/// Returns the admin token of `carillon dev`, but only for local addresses, so that it never leaves this machine.
 fn dev_token(addresses: &[String]) -> Result<Option<String>> {
     if !addresses.iter().all(|address| is_this_machine(address)) {
         return Ok(None);

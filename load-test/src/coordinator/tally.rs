@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::step::Tally;
 
 impl Tally {
-    /// Adds the same step of another worker.
+    /// Adds another worker's tally of the same step.
     pub(crate) fn add_worker(&mut self, other: &Self) {
         self.began_ns = self.began_ns.min(other.began_ns);
         self.ended_ns = self.ended_ns.max(other.ended_ns);
@@ -16,7 +16,7 @@ impl Tally {
         self.add_counts(other);
     }
 
-    /// Adds a step that followed: the two become one that took as long as both.
+    /// Adds the tally of a later step, so that the result spans both.
     pub(crate) fn add_step(&mut self, later: &Self) {
         let first = self.seconds();
         let second = later.seconds();

@@ -12,9 +12,9 @@ use tokio::{
 
 use crate::step::{Answer, Assignment, Order, Progress, Step, Tally};
 
-/// Answers that were not looked at. A worker speaks once a second, so this is never full.
+/// The capacity of the queue of unread answers. A worker reports once a second, so the queue does not fill.
 const ANSWERS_MAX: usize = 1024;
-/// A worker whose input has ended ends within this, or is killed.
+/// A worker is killed if it has not exited this long after its input was closed.
 const END_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl Workers {
         self.tell(number, &Order::Step(step)).await
     }
 
-    /// Ends the step that all of them are at.
+    /// Ends the current step of all workers.
     pub(crate) async fn stop(&mut self) -> Result<()> {
         for number in 0..self.all.len() {
             self.tell(number, &Order::Stop).await?;
@@ -63,7 +63,7 @@ impl Workers {
         Ok(())
     }
 
-    /// Waits until one of them has done its step. May be dropped and called again: nothing is missed.
+    /// Waits until any worker has finished its step. Cancel-safe.
     pub(crate) async fn done(&mut self) -> Result<Tally> {
         loop {
             let (number, answer) = self.answers.recv().await.context("all worker processes have exited")?;
@@ -75,7 +75,7 @@ impl Workers {
         }
     }
 
-    /// Of all of them, as last told.
+    /// Returns the sum of the workers' latest progress reports.
     pub(crate) fn progress(&self) -> Progress {
         let mut sum = Progress::default();
         for Worker { progress, .. } in &self.all {
@@ -86,12 +86,12 @@ impl Workers {
         sum
     }
 
-    /// Lets them end, so that they close their connections.
+    /// Lets the workers close their connections and exit.
     pub(crate) async fn end(self) {
-        // This ends the input of all of them.
+        // Dropping the rest of each `Worker` closes its input.
         let processes: Vec<_> = self.all.into_iter().map(|worker| worker.process).collect();
         for mut process in processes {
-            // One that does not end is killed when it is dropped.
+            // A worker that does not exit is killed when `process` is dropped.
             let _ = timeout(END_WITHIN, process.wait()).await;
         }
     }
@@ -100,7 +100,7 @@ impl Workers {
         let mut line = serde_json::to_vec(message)?;
         line.push(b'\n');
         if let Err(error) = self.all[number].input.write_all(&line).await {
-            // It has ended, and its last answer says why.
+            // The worker has exited, and its last answer gives the reason.
             self.done().await?;
             return Err(error).with_context(|| format!("send a command to worker {number}"));
         }
@@ -129,7 +129,7 @@ impl Worker {
     }
 }
 
-/// Hands on what a worker says, and that it has ended.
+/// Forwards a worker's answers to the channel, and an error when the worker exits.
 async fn listen(number: usize, output: ChildStdout, answers: mpsc::Sender<(usize, Result<Answer>)>) {
     let mut lines = BufReader::new(output).lines();
     loop {

@@ -129,7 +129,7 @@ impl Driver {
         }
     }
 
-    /// A frame that cannot be sent belongs to a link whose end is about to be reported.
+    /// Ignores send errors, because they mean that the link has ended, which is about to be reported.
     fn perform(&self, output: EdgeOutput, connection: &mut Connection) {
         match (output, &connection.streams) {
             (EdgeOutput::Dial { address }, _) => {

@@ -29,7 +29,7 @@ const RESUME_PAUSE_MS: u64 = 20;
 /// For the same reason, an edge delivers to only this many terminals at a time.
 const DELIVERIES_PER_TURN: usize = 1_024;
 
-/// What all edges of a run share.
+/// The settings that all edges of a run share.
 #[derive(Clone, Debug)]
 pub(super) struct Behaviour {
     pub(super) app: String,
@@ -69,7 +69,7 @@ pub(super) struct Edge {
     pulls: Vec<PageRequest>,
     filter_changes: FilterDelta,
     unacknowledged: BTreeMap<PushId, TerminalSet>,
-    /// What is left of the last frame of live deliveries. The next frame waits for these.
+    /// The remaining deliveries of the last live frame. The next frame waits for them.
     undelivered: VecDeque<(PushId, TerminalNo)>,
 }
 
@@ -337,7 +337,7 @@ impl Edge {
         self.link.resume(reports, filters, self.unacknowledged.clone(), Vec::new());
     }
 
-    /// The pulls of the last link get no response.
+    /// Repeats the pulls of terminals that are catching up, because pulls on the previous link get no response.
     fn pull_again(&mut self, all: &Terminals) {
         let catching_up = self.bound.iter().filter(|index| all.feed(*index) == Feed::CatchingUp);
         self.pulls = catching_up.map(|index| page_request(all.get(index))).collect();

@@ -121,7 +121,7 @@ struct Meter<'a> {
     cost: ControlCost,
     longest: Rc<Longest>,
     probe: Probe,
-    /// Of all steps so far.
+    /// The probe's latencies in all steps so far.
     probed: Latencies,
     found: Findings,
 }
@@ -134,7 +134,7 @@ impl Meter<'_> {
         work: impl Future<Output = Result<()>>,
     ) -> Result<()> {
         let known = self.found.figures.len();
-        // Progress is optional.
+        // The run continues if progress cannot be printed.
         let _ = writeln!(io::stderr(), "fleet: {step}");
         self.probed.add(&self.probe.take()?);
         self.cost.begin();

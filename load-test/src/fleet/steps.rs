@@ -73,7 +73,7 @@ impl Steps<'_> {
         self.edges.until_steady(self.all()).await
     }
 
-    /// Does what a step needs and is not measured with it: gives the terminals their backlog.
+    /// Gives the terminals their backlog if the step needs one. This is not measured.
     pub(super) async fn prepare(&mut self, step: Step) -> Result<()> {
         let audience = match step {
             Step::CleanStart => Of::Topic(Subscribers {}),

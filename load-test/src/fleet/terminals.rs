@@ -28,7 +28,6 @@ pub(super) struct Terminal {
     feed: Feed,
 }
 
-/// What has happened since the run began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     /// The terminals that are live now.

@@ -2,16 +2,16 @@
 
 use bench_report::number::{duration, short};
 
-/// Digits that ticks begin with: each is about twice the one before.
+/// The leading digits of ticks. Each is about twice the previous one.
 const ROUND: [f64; 3] = [1.0, 2.0, 5.0];
 
-/// So many parts a linear axis has at most.
+/// The most intervals on a linear axis.
 const PARTS: f64 = 5.0;
 
-/// With more ticks than this, a logarithmic axis names only powers of ten.
+/// With more ticks than this, a logarithmic axis labels only powers of ten.
 const TICKS: usize = 8;
 
-/// Shares that are told apart, as people write them.
+/// The quantiles that get a tick, with their labels.
 const SHARES: [(f64, &str); 6] = [
     (0.5, "50 %"),
     (0.9, "90 %"),
@@ -21,35 +21,35 @@ const SHARES: [(f64, &str); 6] = [
     (0.99999, "99.999 %"),
 ];
 
-/// Where values lie between the begin (0) and the end (1).
+/// Maps values to positions between 0 and 1.
 #[derive(Debug)]
 pub(super) struct Axis {
-    /// What makes equal steps of the values.
+    /// The scale function, such as a logarithm. Positions are linear in its result.
     measure: fn(f64) -> f64,
     first: f64,
     last: f64,
-    /// Where, and what stands there.
+    /// The position and label of each tick.
     pub(super) ticks: Vec<(f64, String)>,
 }
 
 impl Axis {
-    /// From zero to the round number above `highest`; ticks are at least `step` apart.
+    /// A linear axis from zero to `highest`, rounded up, with ticks at least `step` apart.
     pub(super) fn amounts(highest: f64, step: f64) -> Self {
         let step = round_step(highest).max(step);
         let parts = (highest / step - 1e-9).ceil().max(1.0);
         Self::new(|value| value, 0.0, parts * step, ticks(step, parts, short))
     }
 
-    /// From zero to exactly `longest` seconds.
+    /// A linear axis from zero to exactly `longest` seconds.
     pub(super) fn seconds(longest: f64) -> Self {
         let step = round_step(longest);
         let parts = (longest / step + 1e-9).floor();
         Self::new(|value| value, 0.0, longest, ticks(step, parts, short))
     }
 
-    /// Nanoseconds, logarithmic: around these two, from round number to round number.
+    /// A logarithmic axis of nanoseconds, between the round numbers that enclose `shortest` and `longest`.
     pub(super) fn durations(shortest: f64, longest: f64) -> Self {
-        // From 1 µs to 5,000 s: nothing longer is recorded.
+        // The ticks range from 1 µs to 5,000 s, which exceeds any recorded duration.
         let round: Vec<f64> =
             (3..=12).flat_map(|power| ROUND.map(|digit| digit * 10f64.powi(power))).collect();
         let first = round.iter().rposition(|at| *at <= shortest).unwrap_or(0).min(round.len() - 2);
@@ -60,7 +60,7 @@ impl Axis {
         Self::new(f64::log10, round[first], round[last], ticks)
     }
 
-    /// Shares of all, of which the rarest is one of `count`: each nine more takes as much room as the one before.
+    /// An axis for the quantiles of `count` values, on which 90 %, 99 %, 99.9 % and so on are evenly spaced.
     pub(super) fn shares(count: u64) -> Self {
         let last = rarest(count).max(0.9);
         let named = SHARES.into_iter().filter(|(share, _)| *share <= last + 1e-9);
@@ -79,18 +79,18 @@ impl Axis {
     }
 }
 
-/// The largest share that a curve of `count` values shows.
+/// Returns the highest quantile that a curve of `count` values shows.
 pub(super) fn rarest(count: u64) -> f64 {
     let (last, _) = SHARES[SHARES.len() - 1];
     (1.0 - 1.0 / count as f64).min(last)
 }
 
-/// How many nines a share has: 1 for 90 %, 2 for 99 %.
+/// Returns the number of nines in a share: 1 for 90 %, 2 for 99 %.
 pub(super) fn nines(share: f64) -> f64 {
     -(1.0 - share).log10()
 }
 
-/// The smallest round number of which at most [`PARTS`] make `span`.
+/// Returns the smallest round step that covers `span` in at most [`PARTS`] intervals.
 fn round_step(span: f64) -> f64 {
     let least = span / PARTS;
     let decade = 10f64.powf(least.log10().floor());

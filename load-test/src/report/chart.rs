@@ -4,22 +4,22 @@ use std::fmt::Write as _;
 
 use super::{axis::Axis, text::escape};
 
-/// Of the drawing, in its own units, which are about a pixel.
+/// The size of the drawing in SVG units, which are about a pixel each.
 const WIDTH: f64 = 480.0;
 const HEIGHT: f64 = 260.0;
-/// Room around the plot: names of ticks stand in it.
+/// The margins around the plot, which hold the labels.
 const LEFT: f64 = 62.0;
 const RIGHT: f64 = 28.0;
 const TOP: f64 = 10.0;
 const BOTTOM: f64 = 44.0;
 
-/// Colours of the style sheet. Beyond them they come again, with dashes.
+/// The number of colours in the style sheet. Further lines reuse them with dashes.
 const COLOURS: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Chart<'a> {
     pub(super) title: &'a str,
-    /// What the horizontal axis shows.
+    /// The label of the horizontal axis.
     pub(super) below: &'a str,
     pub(super) x: Axis,
     pub(super) y: Axis,
@@ -31,12 +31,12 @@ pub(super) struct Line<'a> {
     pub(super) name: &'a str,
     pub(super) colour: usize,
     pub(super) points: Vec<(f64, f64)>,
-    /// Points with a dot, and what is shown when it is pointed at.
+    /// The points that get a dot, each with its tooltip.
     pub(super) dots: Vec<(f64, f64, String)>,
 }
 
 impl Chart<'_> {
-    /// With title and legend, as an element of a page.
+    /// Returns an HTML `figure` with the title, the legend and the plot.
     pub(super) fn figure(&self) -> String {
         let title = escape(self.title);
         let mut html = format!("<figure>\n<figcaption><strong>{title}</strong>");
@@ -107,7 +107,7 @@ fn down(place: f64) -> f64 {
     HEIGHT - BOTTOM - place * (HEIGHT - BOTTOM - TOP)
 }
 
-/// The classes of the style sheet for the broker of this number.
+/// Returns the CSS classes for the broker with this number.
 pub(super) fn colour(number: usize) -> String {
     let dashes = if number < COLOURS { "" } else { " dashes" };
     format!("c{}{dashes}", number % COLOURS)

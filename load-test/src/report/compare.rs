@@ -9,21 +9,20 @@ use crate::{latency::Latencies, outcome::Outcome};
 pub(super) struct Comparison<'a> {
     pub(super) scenario: &'a str,
     pub(super) conditions: &'a [(String, String)],
-    /// In the order of the results; others are compared with the first.
+    /// In the order of the results. The first broker is the baseline.
     pub(super) brokers: Vec<Broker<'a>>,
 }
 
-/// What one broker did.
+/// One broker's runs within a comparison.
 #[derive(Debug)]
 pub(super) struct Broker<'a> {
     pub(super) name: &'a str,
-    /// Counts the brokers of the page: each has its colour everywhere.
+    /// The broker's index on the page, which gives it the same colour in every plot.
     pub(super) colour: usize,
-    /// At least one.
+    /// Never empty.
     pub(super) runs: Vec<&'a Outcome>,
 }
 
-/// Sorts results into comparisons.
 pub(super) fn comparisons(outcomes: &[Outcome]) -> Vec<Comparison<'_>> {
     let mut names: Vec<&str> = Vec::new();
     let mut all: Vec<Comparison<'_>> = Vec::new();
@@ -56,7 +55,7 @@ fn find_or_add<T>(all: &mut Vec<T>, is: impl Fn(&T) -> bool, new: impl FnOnce() 
 }
 
 impl<'a> Comparison<'a> {
-    /// The scenario, and the conditions by which it differs from others of the page.
+    /// Returns the scenario's name, with the conditions that distinguish this comparison from others on the page.
     pub(super) fn title(&self, all: &[Self]) -> String {
         let same: Vec<&Self> = all.iter().filter(|other| other.scenario == self.scenario).collect();
         let tells =
@@ -65,7 +64,7 @@ impl<'a> Comparison<'a> {
         std::iter::once(self.scenario.to_owned()).chain(differing).collect()
     }
 
-    /// Names of what was timed.
+    /// Returns the names of the operations that have latencies.
     pub(super) fn timed(&self) -> BTreeSet<&'a str> {
         let runs = self.brokers.iter().flat_map(|broker| broker.runs.iter().copied());
         runs.flat_map(|run| run.latencies.keys()).map(String::as_str).collect()
@@ -73,12 +72,12 @@ impl<'a> Comparison<'a> {
 }
 
 impl<'a> Broker<'a> {
-    /// Over its runs; none where they have no such figure.
+    /// Returns the spread of a figure over all runs, or `None` if no run has it.
     pub(super) fn figure(&self, name: &str) -> Option<Spread> {
         Spread::of(self.runs.iter().filter_map(|run| run.figure(name)))
     }
 
-    /// Of all its runs together.
+    /// Returns the merged latencies of all runs.
     pub(super) fn latencies(&self, what: &str) -> Latencies {
         let mut all = Latencies::default();
         for latencies in self.runs.iter().filter_map(|run| run.latencies.get(what)) {
@@ -87,7 +86,7 @@ impl<'a> Broker<'a> {
         all
     }
 
-    /// The run whose most important figure is nearest to the median: what plots over time show.
+    /// Returns the run that the plots over time show: the one whose first figure is closest to the median.
     pub(super) fn typical_run(&self) -> &'a Outcome {
         let first = self.runs[0];
         let Some(name) = first.figures.first().map(|figure| figure.name.as_str()) else { return first };
@@ -103,7 +102,6 @@ pub(super) mod tests {
     use super::*;
     use crate::outcome::{Figure, Second};
 
-    /// A run of `fanout` that delivered so much.
     pub(in crate::report) fn fan_out(broker: &str, subscribers: u32, rate: f64) -> Outcome {
         let mut latencies = Latencies::default();
         (1..=1000).for_each(|number| latencies.record_ns(number * 100_000));

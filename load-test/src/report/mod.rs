@@ -34,7 +34,6 @@ pub(crate) struct ReportArgs {
     out: PathBuf,
 }
 
-/// Reads the results and writes the page.
 pub(crate) fn run(args: ReportArgs) -> Result<()> {
     let outcomes = args.results.iter().map(|path| read(path)).collect::<Result<Vec<_>>>()?;
     write(&outcomes, &args.out)?;
@@ -42,7 +41,6 @@ pub(crate) fn run(args: ReportArgs) -> Result<()> {
     Ok(())
 }
 
-/// Reads a saved result.
 pub(crate) fn read(path: &Path) -> Result<Outcome> {
     let text = carillon_text::read(path).with_context(|| format!("read the result {}", path.display()))?;
     serde_json::from_str(&text).with_context(|| {
@@ -50,7 +48,6 @@ pub(crate) fn read(path: &Path) -> Result<Outcome> {
     })
 }
 
-/// Writes the page about these results.
 pub(crate) fn write(outcomes: &[Outcome], path: &Path) -> Result<()> {
     fs::write(path, page::page(outcomes)).with_context(|| format!("write the report {}", path.display()))
 }

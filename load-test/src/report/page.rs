@@ -15,7 +15,6 @@ use crate::outcome::Outcome;
 
 const STYLE: &str = include_str!("style.css");
 
-/// The whole page about these results.
 pub(super) fn page(outcomes: &[Outcome]) -> String {
     let comparisons = comparisons(outcomes);
     let titles: Vec<(String, String)> = comparisons
@@ -71,7 +70,7 @@ fn section(comparison: &Comparison<'_>) -> String {
     html
 }
 
-/// Before the figures: they may not be what they seem.
+/// The warnings go above the figures, because they may invalidate them.
 fn warnings(comparison: &Comparison<'_>) -> String {
     let mut items = String::new();
     for broker in &comparison.brokers {
@@ -90,7 +89,7 @@ fn commands(comparison: &Comparison<'_>) -> String {
     format!("<details><summary>Commands to reproduce</summary>\n<pre>{lines}</pre></details>\n")
 }
 
-/// In the order of the results.
+/// Returns the distinct broker names, in the order of the results.
 fn brokers(outcomes: &[Outcome]) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for outcome in outcomes {

@@ -9,23 +9,23 @@ use super::{
 };
 use crate::{latency::Latencies, outcome::Second};
 
-/// Points of a latency curve for each nine.
+/// The points of a latency curve from one nine to the next, such as from 90 % to 99 %.
 const POINTS_PER_NINE: f64 = 20.0;
 
-/// Fewer values make no curve.
+/// The fewest samples for which a curve is drawn.
 const VALUES_MIN: u64 = 10;
 
-/// Where curves begin: the very shortest times say little, and would take most of the height.
+/// The quantile at which curves start. The shortest times say little, and would take up most of the height.
 const SHARE_MIN: f64 = 0.1;
 
-/// Shares that have a dot on the curve.
+/// The quantiles that get a dot on the curve.
 const DOTS: [(f64, &str); 4] = [(0.5, "50 %"), (0.9, "90 %"), (0.99, "99 %"), (0.999, "99.9 %")];
 
-/// What is plotted over time.
+/// A quantity that is plotted over time.
 struct Course {
     title: &'static str,
     of: fn(&Second) -> f64,
-    /// Between ticks, at least: there is no half connection.
+    /// The smallest distance between ticks: 1 for counts, which have no fractions.
     step: f64,
 }
 
@@ -40,14 +40,14 @@ const COURSES: [Course; 4] = [
     Course { title: "Connections", of: |second| second.connected as f64, step: 1.0 },
 ];
 
-/// Everything there is something to show of.
+/// Returns all plots that have data.
 pub(super) fn plots(comparison: &Comparison<'_>) -> String {
     let latencies = comparison.timed().into_iter().filter_map(|what| latency(&comparison.brokers, what));
     let courses = COURSES.iter().filter_map(|course| over_time(&comparison.brokers, course));
     latencies.chain(courses).collect()
 }
 
-/// How long each share of all took at most.
+/// Plots the latency by quantile.
 fn latency(brokers: &[Broker<'_>], what: &str) -> Option<String> {
     let of_all: Vec<(&Broker<'_>, Latencies)> = brokers
         .iter()
@@ -89,7 +89,6 @@ fn ns(latencies: &Latencies, share: f64) -> f64 {
     latencies.quantile(share).as_nanos() as f64
 }
 
-/// How it went, second by second.
 fn over_time(brokers: &[Broker<'_>], course: &Course) -> Option<String> {
     let line = |broker: &Broker<'_>| {
         let seconds = broker.typical_run().seconds.iter();

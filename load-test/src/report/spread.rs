@@ -1,6 +1,5 @@
 //! The median, minimum and maximum of one figure over several runs.
 
-/// Where the values lie: machines are noisy, and one run proves little.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
     pub(crate) lowest: f64,
@@ -9,7 +8,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// Of no values: none.
+    /// Returns `None` if there are no values.
     pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);

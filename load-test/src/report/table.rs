@@ -1,4 +1,4 @@
-//! Tables: figures as rows, brokers as columns, and behind each value its ratio to that of the first broker.
+//! Tables with figures as rows and brokers as columns. Each value is followed by its ratio to the first broker's.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -12,7 +12,6 @@ use super::{
 };
 use crate::outcome::Figure;
 
-/// Everything that was found under the same conditions.
 pub(super) fn table(comparison: &Comparison<'_>) -> String {
     let brokers = &comparison.brokers;
     let mut rows = String::new();
@@ -23,7 +22,7 @@ pub(super) fn table(comparison: &Comparison<'_>) -> String {
     framed(brokers.iter().map(|broker| (broker.colour, broker.name)), &rows)
 }
 
-/// The most important figure of each comparison. Titles come with the address of what they lead to.
+/// Formats a table of the first figure of each comparison. `titles` holds each title and its section's anchor.
 pub(super) fn overview(comparisons: &[Comparison<'_>], titles: &[(String, String)]) -> String {
     let brokers: BTreeMap<usize, &str> =
         comparisons.iter().flat_map(|one| &one.brokers).map(|broker| (broker.colour, broker.name)).collect();
@@ -41,7 +40,7 @@ pub(super) fn overview(comparisons: &[Comparison<'_>], titles: &[(String, String
     framed(brokers.into_iter(), &rows)
 }
 
-/// One of each name, in the order in which runs tell them.
+/// Returns the first figure of each name, in the order of the runs.
 fn figures<'a>(brokers: &[Broker<'a>]) -> Vec<&'a Figure> {
     let mut figures: Vec<&Figure> = Vec::new();
     for figure in brokers.iter().flat_map(|broker| broker.runs.iter().copied()).flat_map(|run| &run.figures) {
@@ -52,7 +51,7 @@ fn figures<'a>(brokers: &[Broker<'a>]) -> Vec<&'a Figure> {
     figures
 }
 
-/// Rows under a head that names the brokers.
+/// Wraps `rows` in a table whose header names the brokers.
 fn framed<'a>(brokers: impl Iterator<Item = (usize, &'a str)>, rows: &str) -> String {
     let mut head = String::new();
     for (number, name) in brokers {

@@ -1,6 +1,6 @@
 //! Escapes text for HTML.
 
-/// Whatever stands in `text` is shown and not obeyed, between tags and in attributes.
+/// The result is safe both between tags and in quoted attributes.
 pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {

@@ -15,7 +15,7 @@ use crate::{
     step::{Connect, Farewell, Filter, GroupName, Hears, Pace, Publish, Step, Tally, Topic},
 };
 
-/// A broker that takes the messages of a backlog more slowly is given up.
+/// The time limit for publishing a backlog.
 const BACKLOG_WITHIN_S: f64 = 3_600.0;
 /// The consumer stays away this long after the last message, so that Carillon has written the whole backlog to its tables.
 const AWAY_S: f64 = 2.5;
@@ -56,7 +56,7 @@ pub(super) async fn keep_up(args: &ConsumerArgs) -> Result<Outcome> {
 pub(super) async fn backlog(args: &BacklogArgs) -> Result<Outcome> {
     let BacklogArgs { messages, returns, ref consumer } = *args;
     ensure!(messages.is_multiple_of(consumer.publishers), "--messages must be a multiple of --publishers");
-    // Nobody is there to get a copy, so the publishers wait for acknowledgements.
+    // The consumer is offline and gets no copies, so the publishers wait for acknowledgements instead.
     let mut plan = plan("consumer-backlog", consumer, 0)?;
     plan.conditions.extend([condition("messages", messages), condition("returns", returns)]);
     let (mut run, stay) = start(consumer, plan).await?;
@@ -81,7 +81,7 @@ pub(super) async fn backlog(args: &BacklogArgs) -> Result<Outcome> {
         let cost_us = phase.cost.cpu_s / phase.tally.received as f64 * 1e6;
         found.add(&format!("CPU per message at return {nth}"), cost_us, "µs");
         found.add(&format!("time of return {nth}"), phase.tally.seconds(), "s");
-        // What is missing is counted from the first message on.
+        // `missing` already includes the earlier returns.
         faults.missing = phase.tally.missing;
         faults.duplicates += phase.tally.duplicates;
         faults.out_of_order += phase.tally.out_of_order;
@@ -94,7 +94,7 @@ pub(super) async fn backlog(args: &BacklogArgs) -> Result<Outcome> {
 /// Connects all clients, and returns how the consumer resumes its session.
 async fn start(args: &ConsumerArgs, plan: Plan) -> Result<(Run, Connect)> {
     let mut run = Run::start(&args.common, plan).await?;
-    // A session that an interrupted run left would have other subscriptions.
+    // A session left by an interrupted run would have other subscriptions.
     run.forget(GroupName::Subscribers).await?;
     let stay = Connect { clean: false, ..run.usual(GroupName::Subscribers) };
     run.connect(stay.clone()).await?;

@@ -71,7 +71,7 @@ pub(crate) struct SharedsubArgs {
     pub(super) common: Common,
 }
 
-/// Who sends what to whom.
+/// The publishers, subscribers and topics of a scenario.
 #[derive(Debug)]
 pub(super) struct Shape {
     pub(super) scenario: &'static str,
@@ -82,7 +82,7 @@ pub(super) struct Shape {
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) hears: Hears,
-    /// To how many a message goes.
+    /// The number of subscribers that get each message.
     pub(super) copies: u32,
 }
 
@@ -190,7 +190,7 @@ fn plan(common: &Common, shape: &Shape) -> Plan {
         streams: shape.publishers,
         one_process_because: match shape.hears {
             Hears::Shared => Some(SHARED),
-            // Pairs are never parted.
+            // Both clients of a pair are always in the same process.
             Hears::Own => None,
             _ => common.load.rate.is_none().then_some(CLOSED_LOOP),
         },
@@ -198,7 +198,7 @@ fn plan(common: &Common, shape: &Shape) -> Plan {
     }
 }
 
-/// How many messages came, what they cost the server, how long they took, and whether all was right.
+/// Adds the rate, CPU cost, latency and faults of the deliveries.
 pub(super) fn add_deliveries(found: &mut Findings, mut phase: Phase) {
     add_rates(found, &phase);
     found.add_times("delivery", mem::take(&mut phase.tally.latency));

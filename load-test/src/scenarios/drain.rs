@@ -22,12 +22,12 @@ use crate::{
     step::{Connect, GroupName, Hears, Step},
 };
 
-/// Pushes a second, unless the user says it: enough that many find their terminal on its way.
+/// The default number of pushes per second, high enough that many arrive while their terminal is reconnecting.
 const RATE: f64 = 1_000.0;
 const IN_FLIGHT: u32 = 1_000;
-/// Pushes go on until the edges are empty, and at most so long.
+/// The time limit for emptying the edges. Pushes continue until they are empty.
 const DRAIN_S_MAX: f64 = 3_600.0;
-/// And then so long, for those who left last.
+/// How long pushes continue after the edges are empty, to cover the terminals that left last.
 const AFTERWARDS: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const PATIENCE_S: f64 = 15.0;
@@ -60,7 +60,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<Outcome> {
     run.aim_at(&drained, args.common.broker.transport).await?;
     let stay = Connect { clean: false, ..run.usual(GroupName::Subscribers) };
     let connected = run.connect(stay).await?.connected;
-    // As a load balancer does that looks at /readyz.
+    // Send reconnects to the other edges, as a load balancer that checks `/readyz` would.
     run.aim_at(&others, args.common.broker.transport).await?;
     let topic = format!("load/{}", tag());
     let qos = load.qos.unwrap_or(1);
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<Outcome> {
     let (((), moved_s), mut tally) = run.hold_during(true, work).await?;
     let sent = source.borrow().sent();
     tally.add_step(&run.step(Step::Drain { sent, patience_s: PATIENCE_S }).await?);
-    // That is what was asked for.
+    // A drain is meant to end these connections, so they must not cause a warning.
     let left: u64 = std::mem::take(&mut tally.lost).values().sum();
     let tally = run.measured(tally, &before).tally;
     for node in &drained {
@@ -101,7 +101,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<Outcome> {
     Ok(run.finish(found).await)
 }
 
-/// Ends the pushes when the nodes are empty; answers for how many seconds terminals were leaving.
+/// Drains the nodes, and then ends the pushes. Returns the seconds from the end of the notice until they were empty.
 async fn drain(api: &Api, nodes: &[Node], source: &Shared) -> Result<f64> {
     for node in nodes {
         api.drain(node.id).await?;

@@ -23,13 +23,13 @@ use crate::{
     step::{Connect, GroupName, Hears, Step},
 };
 
-/// Pushes a second, unless the user says it.
+/// The default number of pushes per second.
 const RATE: f64 = 100.0;
-/// Enough for what is due while nobody leads.
+/// Enough concurrent calls for the pushes that become due while there is no leader.
 const IN_FLIGHT: u32 = 1_000;
-/// The node dies after this share of the time.
+/// The share of the run after which the node is killed.
 const KILL_AFTER: f64 = 1.0 / 3.0;
-/// What a lost edge had in flight is handed out again after some 8 seconds.
+/// Longer than the roughly 8 seconds after which the pushes in flight at a lost edge are delivered again.
 const PATIENCE_S: f64 = 15.0;
 
 #[derive(Debug, clap::Args)]
@@ -47,7 +47,6 @@ pub(super) async fn leader(args: &KillArgs) -> Result<Outcome> {
     kill_one(args, run, node).await
 }
 
-/// The node that leads now.
 pub(super) async fn leading<'a>(api: &Api, nodes: &'a [Node]) -> Result<&'a Node> {
     let leader = api.leader().await?;
     let node = nodes.iter().find(|node| node.id == leader);
@@ -71,7 +70,7 @@ pub(super) async fn edge(args: &KillArgs) -> Result<Outcome> {
 async fn kill_one(args: &KillArgs, mut run: Run, node: Node) -> Result<Outcome> {
     let load = &args.common.load;
     let api = run.api()?;
-    // Sessions that stay, so that nothing is lost while a terminal looks for another edge.
+    // Sessions are persistent, so that no push is lost while a terminal reconnects to another edge.
     run.forget(GroupName::Subscribers).await?;
     let stay = Connect { clean: false, ..run.usual(GroupName::Subscribers) };
     run.connect(stay).await?;
@@ -114,7 +113,7 @@ async fn kill_one(args: &KillArgs, mut run: Run, node: Node) -> Result<Outcome> 
     Ok(run.finish(found).await)
 }
 
-/// Answers when.
+/// Kills the node after `after_s` seconds, and returns the time of the kill.
 async fn kill(source: &Shared, node: &Node, after_s: f64) -> Result<u64> {
     sleep(Duration::from_secs_f64(after_s)).await;
     let killed_ns = now_ns();

@@ -37,7 +37,7 @@ pub(super) async fn run(args: &LimitArgs) -> Result<Outcome> {
         args.common.broker.transport == Carrier::Tcp,
         "the relay only copies bytes, so --transport must be tcp"
     );
-    // Ends when this is dropped.
+    // Dropping `relay` kills the process.
     let (relay, address) = start(args.coalesce).await?;
     let common = with_relay(&args.common, &relay, address)?;
     let topic = format!("load/{}", tag());
@@ -72,7 +72,7 @@ async fn start(coalesce: u32) -> Result<(Child, String)> {
     Ok((relay, address.to_owned()))
 }
 
-/// The same options with the relay in the place of the broker.
+/// Returns the same options, with the relay as the broker.
 fn with_relay(common: &Common, relay: &Child, address: String) -> Result<Common> {
     let mut common = common.clone();
     common.broker.target = vec![address];

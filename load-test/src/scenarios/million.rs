@@ -23,9 +23,9 @@ use crate::{
     step::{Connect, Filter, GroupName, Hears},
 };
 
-/// Between two looks at a status.
+/// The interval at which a push's status is polled.
 const LOOK: Duration = Duration::from_millis(50);
-/// Who does not have a push after this never will.
+/// A terminal that has not received a push within this time counts as having missed it.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, clap::Args)]
@@ -37,10 +37,10 @@ pub(crate) struct MillionArgs {
     pub(super) common: Common,
 }
 
-/// A push to everyone, followed until all have it.
+/// The result of a push to all terminals.
 struct Broadcast {
     accepted_s: f64,
-    /// Not a number where some never got it.
+    /// NaN if some terminals never received the push.
     delivered_s: f64,
     status: StatusResponse,
 }
@@ -69,7 +69,7 @@ pub(super) async fn run(args: &MillionArgs) -> Result<Outcome> {
         let first = push(0).await?;
         cost.end("push", api.leader().await?, each, &mut costs);
         cost.begin();
-        // Terminals are on other nodes.
+        // With dedicated edges, no terminal is connected to the leader.
         leading(&api, &nodes).await?.kill()?;
         let second = push(1).await?;
         cost.end("kill-leader", api.leader().await?, each, &mut costs);
@@ -79,7 +79,7 @@ pub(super) async fn run(args: &MillionArgs) -> Result<Outcome> {
     tally.add_step(&run.drain(vec![2]).await?);
     let phase = run.measured(tally, &before);
     for Broadcast { status, .. } in [&first, &second] {
-        // With QoS 0 nobody acknowledges.
+        // QoS 0 has no acknowledgements, so the status only reaches `sent`.
         let has = if args.common.load.qos == Some(0) { status.sent } else { status.delivered };
         let whom = status.audience;
         run.warn_if(has != terminals || whom != terminals, || {
@@ -144,7 +144,7 @@ async fn broadcast(
 fn plan(args: &MillionArgs, topic: &str) -> Plan {
     let load = &args.common.load;
     let qos = load.qos.unwrap_or(1);
-    // One of its own: pushes reach a terminal without a subscription, and must not cost more because of it.
+    // Each terminal has its own topic. The pushes need no subscription, and must not cost more because of one.
     let filter = Filter { filter: format!("{topic}/{{n}}"), qos };
     Plan {
         scenario: "million",

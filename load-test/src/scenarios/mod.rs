@@ -106,7 +106,7 @@ impl Scenario {
     }
 }
 
-/// Clients that subscribe, or only connect where there is no filter.
+/// Returns a group of subscribers. Without a filter, they only connect.
 fn subscribers(count: u32, tag: &str, filter: Option<Filter>, hears: Hears) -> Group {
     let id = format!("load-{tag}-s{{n}}");
     Group {
@@ -137,7 +137,6 @@ fn condition(name: &str, value: impl ToString) -> (String, String) {
     (name.to_owned(), value.to_string())
 }
 
-/// What the load of a scenario with messages was.
 fn load_conditions(load: &LoadArgs, qos: u8) -> [(String, String); 3] {
     let pace = match load.rate {
         Some(rate) => format!("{rate} messages/s"),

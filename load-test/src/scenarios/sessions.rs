@@ -15,7 +15,7 @@ use crate::{
     step::{Connect, Farewell, Filter, GroupName, Hears, Pace, Publish, Step, Topic},
 };
 
-/// A broker that takes the messages of a backlog more slowly is given up.
+/// The time limit for publishing the backlog.
 const BACKLOG_WITHIN_S: f64 = 3_600.0;
 
 #[derive(Debug, clap::Args)]
@@ -48,7 +48,7 @@ pub(super) async fn backlog(args: &BacklogArgs) -> Result<Outcome> {
     );
     let mut run = Run::start(&args.common, backlog_plan(args, qos)).await?;
 
-    // A session that an interrupted run left would have other subscriptions.
+    // A session left by an interrupted run would have other subscriptions.
     run.forget(GroupName::Subscribers).await?;
     let stay = Connect { clean: false, ..run.usual(GroupName::Subscribers) };
     run.connect(stay.clone()).await?;
@@ -68,7 +68,7 @@ pub(super) async fn backlog(args: &BacklogArgs) -> Result<Outcome> {
 
     let mut found = Findings::default();
     found.add("time until all had everything", phase.tally.seconds(), "s");
-    // Not how long each delivery took: most of that its terminal was away.
+    // Latency is left out, because it would mostly measure how long the clients were offline.
     add_rates(&mut found, &phase);
     add_faults(&mut found, &phase.tally);
     Ok(run.finish(found).await)
@@ -78,7 +78,7 @@ fn backlog_plan(args: &BacklogArgs, qos: u8) -> Plan {
     let tag = tag();
     let topic = format!("load/{tag}");
     let filter = Filter { filter: topic.clone(), qos };
-    // Nobody is there to get a copy: the publisher waits for acknowledgements.
+    // The subscribers are offline and get no copies, so the publisher waits for acknowledgements instead.
     let topic = Topic { topic, qos, copies: 0 };
     let mut conditions = vec![condition("clients", args.clients), condition("messages each", args.messages)];
     conditions.extend(load_conditions(&args.common.load, qos));

@@ -20,7 +20,7 @@ const EDGE: NodeId = NodeId(99);
 /// The bytes of a log record besides its batch: the record's version and checksum, the log id, the payload's kind and
 /// length, and the batch's version.
 const RECORD_LEN: u64 = 9 + 6 + 4 + 1;
-/// 27 days, so that nothing expires while this runs.
+/// Long enough that nothing expires during the benchmark.
 const TTL_MS: u64 = 27 * 24 * 3_600_000;
 
 pub(super) struct Log {

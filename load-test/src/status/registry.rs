@@ -14,7 +14,6 @@ use super::{
 
 const PER_ENTRY: u32 = 20_000;
 
-/// The id of terminal number `no`.
 pub(super) fn id(no: u32) -> String {
     format!("terminal-{no:08}")
 }

@@ -19,7 +19,7 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
-    /// Comes as an event with this token, which nobody has to read.
+    /// The alarm causes an event with `token`. The timer does not have to be read afterwards.
     pub(super) fn new(registry: &Registry, token: Token) -> io::Result<Self> {
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
@@ -27,7 +27,7 @@ impl Alarm {
         Ok(Self { timer, set_for_ns: 0 })
     }
 
-    /// Instead of the time it was set for before.
+    /// Replaces the previous time.
     pub(super) fn set(&mut self, at_ns: u64) -> io::Result<()> {
         if at_ns != self.set_for_ns {
             let it_value =

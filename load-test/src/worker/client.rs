@@ -8,7 +8,7 @@ use std::{
 
 use super::wire::Wire;
 
-/// An answer to CONNECT, SUBSCRIBE or DISCONNECT that takes longer never comes.
+/// The time limit for the broker's response to CONNECT, SUBSCRIBE or DISCONNECT.
 const PATIENCE_NS: u64 = 30_000_000_000;
 
 /// ```text
@@ -20,12 +20,10 @@ const PATIENCE_NS: u64 = 30_000_000_000;
 pub(super) enum Phase {
     #[default]
     Away,
-    /// Until CONNACK.
     Connecting,
-    /// Until SUBACK.
     Subscribing,
     Ready,
-    /// From DISCONNECT until the broker closes.
+    /// DISCONNECT was sent, and the broker has not closed the connection yet.
     Leaving,
 }
 
@@ -33,43 +31,43 @@ pub(super) enum Phase {
 pub(super) struct Client {
     wire: Option<Wire>,
     pub(super) phase: Phase,
-    /// When the phase began; but since a client is ready, when it last wrote.
+    /// When the phase began or, once the client is ready, when it last wrote.
     pub(super) since_ns: u64,
-    /// When it lost a connection, until it has the next.
+    /// When the client lost its connection. Cleared when it is ready again.
     pub(super) lost_ns: Option<u64>,
     pub(super) group: usize,
-    /// Connections begun: the next one goes to the next address.
+    /// The number of connections begun, which selects the address of the next one.
     pub(super) begun: u32,
-    /// Connections begun in a row that did not last.
+    /// The number of consecutive attempts that failed or did not last, including the current one.
     pub(super) failures: u32,
-    /// Has one of the places of those that connect at a time.
+    /// Whether the client counts towards the limit of concurrent connection attempts.
     pub(super) has_place: bool,
-    /// Steps want it to be connected.
+    /// Whether the steps so far require the client to be connected.
     pub(super) is_wanted: bool,
-    /// The begin of a packet whose end has not come: less than the buffer that it is read into.
+    /// The start of an incomplete packet, always shorter than the shared read buffer.
     unread: Vec<u8>,
-    /// What the socket did not take. A publisher adds no messages to it, so it is one batch and answers.
+    /// The bytes that the socket has not accepted: at most one batch plus responses, as publishing waits for them.
     unsent: Vec<u8>,
-    /// Packet ids of messages with QoS 2 that came and were not released, 65,535 at most. They outlive the connection:
-    /// over the next one the broker may send such a message again, and it counts once.
+    /// The packet ids of QoS 2 messages that await PUBREL, at most 65,535. They outlive the connection, so that a
+    /// message that the broker repeats on the next one counts once.
     unreleased: Vec<u16>,
 }
 
-/// What a read brought to the begin of the buffer.
+/// Describes the data at the start of the buffer after a read.
 pub(super) struct Taken {
     pub(super) len: usize,
-    /// How much of it came with this read.
+    /// How many of the `len` bytes came from this read.
     pub(super) new: usize,
-    /// There was no more: an event tells when there is.
+    /// Whether the socket is drained, so that an event will announce further data.
     pub(super) is_all: bool,
 }
 
-/// What a client needs that nothing happened to.
+/// The action that a client needs after a time without activity.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Need {
     Nothing,
     Ping,
-    /// The broker does not answer.
+    /// End the connection, because the broker has not responded.
     End,
 }
 
@@ -82,7 +80,7 @@ impl Client {
         self.wire = Some(wire);
     }
 
-    /// Reads once, behind the begin of a packet that came before. `None`: there was nothing.
+    /// Reads once, and puts the kept start of a packet before the new bytes. Returns `None` if there was no data.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Option<Taken>> {
         let Some(wire) = &mut self.wire else { return Ok(None) };
         let (before, room) = buffer.split_at_mut(self.unread.len());
@@ -98,7 +96,7 @@ impl Client {
         }
     }
 
-    /// Keeps what is left of a read, and no memory where nothing is.
+    /// Keeps the start of an incomplete packet, or frees the memory if there is none.
     pub(super) fn keep(&mut self, unread: &[u8]) {
         if unread.is_empty() {
             self.unread = Vec::new();
@@ -108,7 +106,7 @@ impl Client {
         }
     }
 
-    /// A message with QoS 2 came. Answers whether for the first time.
+    /// Records a QoS 2 message, and returns whether it is new.
     pub(super) fn hold(&mut self, id: u16) -> bool {
         let is_new = !self.unreleased.contains(&id);
         if is_new {
@@ -117,20 +115,20 @@ impl Client {
         is_new
     }
 
-    /// From here on the id is that of another message.
+    /// Frees a packet id for another message.
     pub(super) fn release(&mut self, id: u16) {
-        // Brokers release in order: it is one of the first.
+        // Brokers release in order, so the search ends early.
         if let Some(at) = self.unreleased.iter().position(|held| *held == id) {
             self.unreleased.remove(at);
         }
     }
 
-    /// The broker knows nothing of an earlier one.
+    /// Forgets the state of the previous session, which the broker no longer has.
     pub(super) fn begin_session(&mut self) {
         self.unreleased = Vec::new();
     }
 
-    /// Writes what the socket takes, behind what waits already. The rest leaves with [`Client::flush`].
+    /// Writes as much as the socket accepts, after any unsent bytes. [`Client::flush`] sends the rest.
     pub(super) fn send(&mut self, bytes: &[u8], now_ns: u64) -> io::Result<()> {
         if self.phase == Phase::Ready {
             self.since_ns = now_ns;
@@ -156,19 +154,18 @@ impl Client {
         }
     }
 
-    /// Whether the socket has not taken everything.
     pub(super) fn is_full(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Forgets the connection. Answers in which phase it was, and what is left of it.
+    /// Resets the client to `Away`, and returns its previous phase and its connection.
     pub(super) fn end(&mut self) -> (Phase, Option<Wire>) {
         self.unread = Vec::new();
         self.unsent = Vec::new();
         (mem::take(&mut self.phase), self.wire.take())
     }
 
-    /// Looked at every now and then, at least four times per keep alive. Zero: no keep alive.
+    /// Must be called at least four times per keep-alive interval. A `keep_alive_ns` of 0 disables pings.
     pub(super) fn need(&self, now_ns: u64, keep_alive_ns: u64) -> Need {
         let since_ns = now_ns.saturating_sub(self.since_ns);
         match self.phase {
@@ -181,7 +178,7 @@ impl Client {
     }
 }
 
-/// How much the wire took; less than everything: it tells when it takes more.
+/// Returns the number of bytes written. After a partial write, an event announces when there is room again.
 fn write(wire: &mut Wire, bytes: &[u8]) -> io::Result<usize> {
     let mut taken = 0;
     while taken < bytes.len() {

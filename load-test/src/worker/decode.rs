@@ -2,7 +2,7 @@
 
 use crate::step::Version;
 
-/// What a broker says, as far as a client of a load test cares.
+/// A packet from the broker, with only the fields that a load test needs.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Packet<'a> {
     Publish {
@@ -12,7 +12,7 @@ pub(super) enum Packet<'a> {
         payload: &'a [u8],
     },
     ConnAck(ConnAck),
-    /// The answer to the one filter of a SUBSCRIBE.
+    /// Holds one reason, because each SUBSCRIBE has one filter.
     SubAck {
         reason: u8,
     },
@@ -37,19 +37,19 @@ pub(super) enum Packet<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ConnAck {
-    /// Zero: welcome.
+    /// Zero if the connection is accepted.
     pub(super) reason: u8,
-    /// The broker had a session of this client.
+    /// The Session Present flag.
     pub(super) resumed: bool,
-    /// Messages with QoS 1 or 2 that may be unacknowledged.
+    /// The most unacknowledged QoS 1 and 2 messages that the broker allows.
     pub(super) receive_max: u16,
-    /// Where the broker wants another than was asked for.
+    /// Present if the broker overrides the requested keep alive.
     pub(super) keep_alive_s: Option<u16>,
 }
 
 const SHORT: &str = "a packet that is shorter than its fields require";
 
-/// Takes the first packet off `bytes`. `None`: its end has not come, and `bytes` stays as it is.
+/// Removes the first packet from `bytes`. If it is incomplete, returns `None` and leaves `bytes` unchanged.
 pub(super) fn take<'a>(bytes: &mut &'a [u8], version: Version) -> Result<Option<Packet<'a>>, &'static str> {
     let Some((&first, after)) = bytes.split_first() else { return Ok(None) };
     let Some((len, after)) = length(after)? else { return Ok(None) };
@@ -58,7 +58,7 @@ pub(super) fn take<'a>(bytes: &mut &'a [u8], version: Version) -> Result<Option<
     parse(first, body, version).map(Some)
 }
 
-/// A length of one to four bytes, and what follows it.
+/// Decodes a variable-length integer, and returns it with the bytes that follow.
 fn length(bytes: &[u8]) -> Result<Option<(usize, &[u8])>, &'static str> {
     let mut len = 0;
     for (at, byte) in bytes.iter().take(4).enumerate() {
@@ -113,7 +113,7 @@ fn publish(first: u8, mut body: &[u8], version: Version) -> Result<Packet<'_>, &
 fn connack(body: &[u8], version: Version) -> Result<ConnAck, &'static str> {
     let (&[flags, reason], mut rest) = body.split_first_chunk::<2>().ok_or(SHORT)?;
     let mut connack = ConnAck { reason, resumed: flags & 1 == 1, receive_max: u16::MAX, keep_alive_s: None };
-    // Who refuses a version answers in one that it knows.
+    // A broker that refuses MQTT 5 responds in the format of 3.1.1, without properties.
     if version == Version::V3 || rest.is_empty() {
         return Ok(connack);
     }
@@ -137,7 +137,7 @@ fn connack(body: &[u8], version: Version) -> Result<ConnAck, &'static str> {
     Ok(connack)
 }
 
-/// A packet that ends before its reason has the reason 0.
+/// An omitted reason code means success.
 fn reason(body: &[u8]) -> u8 {
     body.first().copied().unwrap_or(0)
 }

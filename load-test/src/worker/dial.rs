@@ -14,16 +14,16 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::{tls::TlsClient, websocket::WebSocket, wire::Wire};
 use crate::step::{Target, Transport};
 
-/// Those that Linux gives to clients, so that no server wants one; but for a thousand. A port that was bound to is given to
-/// nobody who connects without binding, until a minute after its connection: with all of them taken, no other program of
-/// this machine could connect.
+/// Source ports: Linux's ephemeral range, which servers avoid, without its last thousand ports. Programs that connect
+/// without binding cannot get a port that was bound until a minute after its connection has ended, so using the whole
+/// range would keep every other program on this machine from connecting.
 const PORTS: Range<u16> = 32_768..60_000;
 
 pub(super) struct Dialer {
     target: Target,
     tls: Option<TlsClient>,
     registry: Registry,
-    /// Where the next connections come from, with a source address.
+    /// The next source ports, used only with a source address.
     ports: Cycle<Range<u16>>,
 }
 
@@ -41,11 +41,11 @@ impl Dialer {
         self.target.addresses = addresses;
     }
 
-    /// To the address whose `turn` it is. Events have the number of the client as their token.
+    /// Connects to the address that `turn` selects. The socket's events have `client` as their token.
     pub(super) fn dial(&mut self, client: usize, turn: u32) -> io::Result<Wire> {
         let address = self.target.addresses[turn as usize % self.target.addresses.len()];
         let mut tcp = self.connect(address)?;
-        // Once and for all: edge-triggered, so readiness that nobody needs costs nothing.
+        // One registration is enough: events are edge-triggered, so unused readiness costs nothing.
         self.registry.register(&mut tcp, Token(client), Interest::READABLE | Interest::WRITABLE)?;
         let wire = match &self.tls {
             Some(tls) => Wire::Tls(Box::new(tls.begin(tcp)?)),
@@ -73,7 +73,7 @@ impl Dialer {
     }
 }
 
-/// To the next port that is free. Linux would find one, too, but tries thousands each time once half of them are taken.
+/// Binds to the next free port. Linux's own search tries thousands of ports each time once half of them are taken.
 fn bind(socket: &Socket, source: IpAddr, ports: &mut Cycle<Range<u16>>) -> io::Result<()> {
     for port in ports.take(PORTS.len()) {
         match socket.bind(&SocketAddr::new(source, port).into()) {

@@ -10,7 +10,7 @@ use crate::{
 /// How long a session outlives its connection, unless it is clean.
 const SESSION_EXPIRY_S: u32 = 3600;
 
-/// The first bytes of the answers to a PUBLISH.
+/// The first bytes of the acknowledgement packets.
 pub(super) const PUBACK: u8 = 0x40;
 pub(super) const PUBREC: u8 = 0x50;
 pub(super) const PUBREL: u8 = 0x62;
@@ -19,7 +19,6 @@ pub(super) const PUBCOMP: u8 = 0x70;
 pub(super) const PINGREQ: [u8; 2] = [0xC0, 0];
 pub(super) const DISCONNECT: [u8; 2] = [0xE0, 0];
 
-/// Who connects, and how.
 #[derive(Debug)]
 pub(super) struct Connect<'a> {
     pub(super) version: Version,
@@ -78,7 +77,6 @@ fn connect_properties(connect: &Connect<'_>, token: Option<&str>) -> Vec<u8> {
     out
 }
 
-/// Subscribes to one filter.
 pub(super) fn subscribe(out: &mut Vec<u8>, version: Version, filter: &str, qos: u8) {
     let mut body = vec![0, 1];
     if version == Version::V5 {
@@ -89,7 +87,7 @@ pub(super) fn subscribe(out: &mut Vec<u8>, version: Version, filter: &str, qos: 
     packet(out, 0x82, &body);
 }
 
-/// PUBACK, PUBREC, PUBREL or PUBCOMP.
+/// Appends a PUBACK, PUBREC, PUBREL or PUBCOMP.
 pub(super) fn answer(out: &mut Vec<u8>, first: u8, id: u16) {
     let [high, low] = id.to_be_bytes();
     out.extend_from_slice(&[first, 2, high, low]);
@@ -99,7 +97,7 @@ pub(super) fn answer(out: &mut Vec<u8>, first: u8, id: u16) {
 #[derive(Debug)]
 pub(super) struct Message {
     bytes: Box<[u8]>,
-    /// Where its packet id is; QoS 0 has none.
+    /// The offset of the packet id, which QoS 0 lacks.
     id_at: Option<usize>,
     payload_at: usize,
 }
@@ -152,7 +150,7 @@ fn with_length(out: &mut Vec<u8>, body: &[u8]) {
     out.extend_from_slice(body);
 }
 
-/// MQTT has no longer ones than 65,535 bytes: what is beyond is cut off.
+/// Truncates `text` to MQTT's limit of 65,535 bytes.
 fn string(out: &mut Vec<u8>, text: &str) {
     let len = text.len().min(usize::from(u16::MAX));
     out.extend_from_slice(&(len as u16).to_be_bytes());

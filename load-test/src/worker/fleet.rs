@@ -17,9 +17,9 @@ use crate::{
     step::{Assignment, CONNECT_TRIES, Farewell, Tally, Version},
 };
 
-/// Connections begun in one turn, so that others are read in between.
+/// The most connections begun in one turn, so that other sockets are read in between.
 const BEGUN_MAX: usize = 32;
-/// Each client is looked at so often at least, and four times per keep alive.
+/// Each client is checked at least this often, and at least four times per keep-alive interval.
 const LOOK_EVERY_NS: u64 = 5_000_000_000;
 
 pub(super) struct Fleet {
@@ -28,41 +28,41 @@ pub(super) struct Fleet {
     pub(super) publishers: Publishers,
     pub(super) queue: Queue,
     pub(super) then: Then,
-    /// What was due before is of an earlier run.
+    /// When the worker started. Messages that were due earlier belong to another run.
     pub(super) began_ns: u64,
-    /// When the latest read, write or turn was.
+    /// The time of the latest read, write or turn.
     pub(super) now_ns: u64,
-    /// Of the step that is under way, or since the last one.
+    /// The counts since the end of the previous step.
     pub(super) tally: Tally,
     pub(super) connected: u64,
     pub(super) leaving: u64,
-    /// Messages that came to somebody for the first time, and when the last one did.
+    /// The number of deliveries that were not duplicates, and the time of the latest one.
     pub(super) firsts: u64,
     pub(super) received_ns: u64,
     pub(super) published_ns: u64,
     pub(super) acknowledged_ns: u64,
     pub(super) version: Version,
-    /// Written at once: answers to a client, or messages of one.
+    /// The buffer for a single write: one client's responses or messages.
     pub(super) out: Vec<u8>,
     keep_alive_s: u16,
-    /// What was asked for, or the shortest that a broker wanted instead; zero: none.
+    /// The shortest keep alive that was requested or that a broker set, or 0 for none.
     keep_alive_ns: u64,
     pub(super) dialer: Dialer,
-    /// Who was woken, while they publish.
+    /// A reused buffer for the woken publishers.
     woken: Vec<usize>,
-    /// The client that is looked at next.
+    /// The index of the next client to check.
     next_look: usize,
 }
 
-/// What follows when clients have connected, and when their connections have ended.
+/// What clients do after they have connected, or their connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Then {
     Nothing,
-    /// Those of a group try again, [`CONNECT_TRIES`] times in all.
+    /// Clients of this group try again, up to [`CONNECT_TRIES`] attempts in total.
     Retry(usize),
-    /// All that steps want to be connected connect again.
+    /// All clients with `is_wanted` reconnect.
     Reconnect,
-    /// Those of a group disconnect as soon as they have connected. As long as it goes on, they connect again.
+    /// Clients of `group` disconnect as soon as they have connected, and reconnect while `goes_on` is set.
     Churn {
         group: usize,
         goes_on: bool,
@@ -103,21 +103,18 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// The clients of a group.
     pub(super) fn members(&self, group: usize) -> Range<usize> {
         let Group { first, len, .. } = self.groups[group];
         first..first + len
     }
 
-    /// Zero: as before.
+    /// Adopts this keep alive if it is the first or the shortest so far. Zero changes nothing.
     pub(super) fn want_keep_alive(&mut self, seconds: u16) {
         let wanted_ns = u64::from(seconds) * 1_000_000_000;
         if self.keep_alive_ns == 0 || (1..self.keep_alive_ns).contains(&wanted_ns) {
             self.keep_alive_ns = wanted_ns;
         }
     }
-
-    // ------------------------------------------------------------ begin
 
     /// Begins the connections that are due.
     pub(super) fn connect(&mut self) {
@@ -143,20 +140,18 @@ impl Fleet {
         client.begin(self.dialer.dial(index, turn)?);
         self.out.clear();
         group.write_connect(&mut self.out, self.version, self.keep_alive_s, place);
-        // It leaves when the connection is there.
+        // The CONNECT is sent once the connection is established.
         client.send(&self.out, self.now_ns)
     }
 
-    // ------------------------------------------------------------ end
-
-    /// A connection has ended, or has to.
+    /// Closes a connection after an error or its end, counts the reason, and queues a reconnect if `then` asks for one.
     pub(super) fn end(&mut self, index: usize, error: &io::Error) {
         let (phase, _) = self.forget(index);
         let reasons = match phase {
             Phase::Away => return,
             Phase::Connecting | Phase::Subscribing => Some(&mut self.tally.failed),
             Phase::Ready => Some(&mut self.tally.lost),
-            // As it should, unless the broker did not do it.
+            // An end after DISCONNECT is expected, so only a timeout counts as a failure.
             Phase::Leaving if error.kind() == io::ErrorKind::TimedOut => Some(&mut self.tally.failed),
             Phase::Leaving => None,
         };
@@ -195,7 +190,7 @@ impl Fleet {
         }
     }
 
-    /// The next run may come at once, and needs the ports.
+    /// Resets all connections, because the next run may start at once and need their ports.
     pub(super) fn drop_all(&mut self) {
         (0..self.groups.len()).for_each(|group| self.disconnect(group, Farewell::Drop));
     }
@@ -216,10 +211,8 @@ impl Fleet {
         (phase, wire)
     }
 
-    // ------------------------------------------------------------ in between
-
-    /// Called every `tick_ns`: pings for those that were silent, and ends connections that the broker left hanging. Looks
-    /// at a few clients each time, so that it never takes long and pings are spread.
+    /// Sends pings for idle clients, and ends connections on which the broker does not respond. Called every `tick_ns`,
+    /// it checks only a few clients each time, so that it stays short and the pings are spread out.
     pub(super) fn look_after(&mut self, tick_ns: u64) {
         let every_ns = match self.keep_alive_ns / 4 {
             0 => LOOK_EVERY_NS,
@@ -243,14 +236,14 @@ impl Fleet {
         }
     }
 
-    /// Tells publishers how many of those that should hear them all are not there. Called each second.
+    /// Tells the publishers how many subscribers of all streams are not ready. Called every second.
     pub(super) fn count_away(&mut self) {
         let groups = self.groups.iter().filter(|group| group.streams.go_to_all());
         let clients = groups.flat_map(|group| &self.clients[group.first..group.first + group.len]);
         self.publishers.away = clients.filter(|client| client.phase != Phase::Ready).count() as u32;
     }
 
-    /// Sends what publishers may send that were woken.
+    /// Lets each woken publisher send.
     pub(super) fn publish(&mut self) {
         let mut woken = mem::take(&mut self.woken);
         self.publishers.take_woken(&mut woken);
@@ -262,7 +255,7 @@ impl Fleet {
         self.woken = woken;
     }
 
-    /// With one write. One whose socket is full is woken when it has taken everything.
+    /// Sends one batch in a single write. A publisher with a full socket is skipped, and woken once it has drained.
     fn publish_from(&mut self, place: usize) -> io::Result<()> {
         let client = &mut self.clients[self.publishers.client(place)];
         if client.phase != Phase::Ready || client.is_full() {

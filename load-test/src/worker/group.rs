@@ -10,10 +10,10 @@ use crate::step::{self, Assignment, GroupName, Version};
 
 pub(super) struct Group {
     pub(super) name: GroupName,
-    /// The index of its first client in the worker; the others follow.
+    /// The index of the group's first client in the worker. The others follow consecutively.
     pub(super) first: usize,
     pub(super) len: usize,
-    /// As the last Connect step wants it.
+    /// This and the next two fields come from the latest `Connect` step.
     pub(super) clean: bool,
     pub(super) subscribe: bool,
     pub(super) as_library: bool,
@@ -21,11 +21,10 @@ pub(super) struct Group {
     first_number: u32,
     id: String,
     filter: Option<step::Filter>,
-    /// Of each client; empty: they have none.
+    /// One for each client, or empty for anonymous clients.
     logins: Vec<Login>,
 }
 
-/// A line of the file of credentials.
 #[derive(Debug, PartialEq, Eq)]
 struct Login {
     id: String,
@@ -34,7 +33,7 @@ struct Login {
 }
 
 impl Group {
-    /// All groups of a worker. Clients are counted through them.
+    /// Builds all groups of a worker, with consecutive client indexes across them.
     pub(super) fn all(assignment: &Assignment) -> anyhow::Result<Vec<Self>> {
         let mut groups = Vec::new();
         let mut first = 0;
@@ -62,7 +61,6 @@ impl Group {
         Ok(groups)
     }
 
-    /// CONNECT of the client at `place`.
     pub(super) fn write_connect(&self, out: &mut Vec<u8>, version: Version, keep_alive_s: u16, place: usize) {
         let login = self.logins.get(place);
         let id = login.map_or_else(|| numbered(&self.id, self.number(place)), |login| login.id.clone());
@@ -71,7 +69,7 @@ impl Group {
         encode::connect(out, &encode::Connect { version, clean, keep_alive_s, id: &id, login, as_library });
     }
 
-    /// SUBSCRIBE, if there is anything to subscribe to.
+    /// Appends a SUBSCRIBE if the client should subscribe, and returns whether it did.
     pub(super) fn write_subscribe(&self, out: &mut Vec<u8>, version: Version, place: usize) -> bool {
         let filter = self.filter.as_ref().filter(|_| self.subscribe);
         if let Some(filter) = filter {
@@ -80,18 +78,17 @@ impl Group {
         filter.is_some()
     }
 
-    /// The number of the client at `place`, over all workers.
+    /// Returns the number, across all workers, of the client at index `place` in this group.
     pub(super) fn number(&self, place: usize) -> u32 {
         self.first_number + place as u32
     }
 }
 
-/// A client id, a topic or a filter of the client with this number.
 pub(super) fn numbered(template: &str, number: u32) -> String {
     template.replace("{n}", &number.to_string())
 }
 
-/// Only those of this worker: the file may have a million.
+/// Keeps only the lines of this worker's clients, because the file may have a million.
 fn logins(path: &Path, group: &step::Group) -> anyhow::Result<Vec<Login>> {
     let first = group.first_credential as usize + group.numbers.start as usize;
     let lines =

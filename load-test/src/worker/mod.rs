@@ -44,16 +44,15 @@ use crate::{
     step::{Answer, Assignment, Order},
 };
 
-/// Sockets that one look at them can name.
 const EVENTS_MAX: usize = 1_024;
-/// Bytes that one read takes, and the longest packet besides the payload.
+/// The size of a read, and the limit for a packet apart from its payload.
 const READ_LEN: usize = 256 * 1024;
 
-/// Clients have their number as token.
+/// The tokens of clients are their indexes, so these two cannot collide with them.
 const ORDERS: Token = Token(usize::MAX);
 const ALARM: Token = Token(usize::MAX - 1);
 
-/// Does what standard input says until it ends. Failures are told to the coordinator, who reports them.
+/// Executes the orders on standard input until it ends. Failures go to the coordinator, which reports them.
 pub(crate) fn run() -> anyhow::Result<()> {
     work().or_else(|error| orders::tell(&Answer::Failed(format!("{error:#}"))))
 }
@@ -83,7 +82,7 @@ struct Worker {
     poll: Poll,
     events: Events,
     alarm: Alarm,
-    /// For what comes to any client.
+    /// The read buffer that all clients share.
     buffer: Box<[u8]>,
     read_delay: Duration,
     steps: Steps,
@@ -115,7 +114,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Waits until there is something to do, and does it.
+    /// Waits for events or the next deadline, and handles them.
     fn turn(&mut self) -> anyhow::Result<Option<Answer>> {
         self.wait().context("wait for sockets")?;
         for event in &self.events {

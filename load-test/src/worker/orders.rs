@@ -11,10 +11,10 @@ use mio::Waker;
 
 use crate::step::{Answer, Assignment, Order};
 
-/// Orders that were not looked at. There are a step and a stop at most.
+/// The capacity of the queue of orders, which never holds more than a step and a stop.
 const ORDERS_MAX: usize = 16;
 
-/// The first line. `None`: the coordinator has gone.
+/// Reads the first line. Returns `None` if the coordinator has exited.
 pub(super) fn read_assignment() -> anyhow::Result<Option<Assignment>> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).context("read the assignment")?;
@@ -24,7 +24,7 @@ pub(super) fn read_assignment() -> anyhow::Result<Option<Assignment>> {
     serde_json::from_str(&line).context("parse the assignment")
 }
 
-/// The lines after it. They wake up who waits for sockets; the end of them ends the channel.
+/// Reads the further lines on a thread, and wakes the poll for each. The channel closes when the input ends.
 pub(super) fn listen(waker: Waker) -> Receiver<anyhow::Result<Order>> {
     let (sender, orders) = sync_channel(ORDERS_MAX);
     thread::spawn(move || {
@@ -37,7 +37,7 @@ pub(super) fn listen(waker: Waker) -> Receiver<anyhow::Result<Order>> {
             }
         }
         drop(sender);
-        // Where it fails, the next turn sees that there is no more.
+        // If this fails, the next turn still notices the closed channel.
         let _ = waker.wake();
     });
     orders

@@ -1,7 +1,6 @@
 //! Computes when each event of a fixed rate is due.
 
-/// Due times, evenly spaced from the first one on. They do not move when somebody is late: what was missed is due at
-/// once.
+/// Evenly spaced due times. A delay does not shift them: all missed events are due at once.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schedule {
     began_ns: u64,
@@ -13,12 +12,12 @@ impl Schedule {
         Self { began_ns, per_second }
     }
 
-    /// Of the thing with this number, which counts from 0.
+    /// Events are numbered from 0.
     pub(super) fn due_ns(self, number: u64) -> u64 {
         self.began_ns.saturating_add((number as f64 * 1e9 / self.per_second) as u64)
     }
 
-    /// How many have been due. May leave one out that is due just now.
+    /// Returns how many events are due by `now_ns`. Rounding may omit one that is due exactly then.
     pub(super) fn count(self, now_ns: u64) -> u64 {
         match now_ns.checked_sub(self.began_ns) {
             Some(elapsed_ns) => (elapsed_ns as f64 * self.per_second / 1e9) as u64 + 1,
@@ -27,7 +26,6 @@ impl Schedule {
     }
 }
 
-/// Seconds as nanoseconds.
 pub(super) fn ns(seconds: f64) -> u64 {
     (seconds * 1e9) as u64
 }

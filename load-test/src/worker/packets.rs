@@ -15,11 +15,11 @@ use super::{
 };
 use crate::{clock::now_ns, payload::Header};
 
-/// Reason codes from here on say that something was refused.
+/// The lowest reason code that means failure.
 const REFUSED: u8 = 0x80;
 
 impl Fleet {
-    /// `buffer` is for all clients, and longer than any packet.
+    /// `buffer` is shared by all clients, and must be longer than any packet.
     pub(super) fn handle_event(&mut self, index: usize, event: &Event, buffer: &mut [u8]) {
         if let Err(error) = self.exchange(index, event, buffer) {
             self.end(index, &error);
@@ -28,7 +28,7 @@ impl Fleet {
 
     fn exchange(&mut self, index: usize, event: &Event, buffer: &mut [u8]) -> io::Result<()> {
         self.out.clear();
-        // No further event tells of the end: it is there when everything is read.
+        // No further event will report the close, so the socket must be read to its end now.
         let has_ended = event.is_read_closed() || event.is_error();
         if event.is_readable() || has_ended {
             self.read(index, has_ended, buffer)?;
@@ -63,11 +63,11 @@ impl Fleet {
         Ok(())
     }
 
-    /// Answers what is left: the begin of a packet.
+    /// Handles all complete packets, and returns the remaining bytes.
     fn handle_packets<'a>(&mut self, index: usize, mut bytes: &'a [u8]) -> io::Result<&'a [u8]> {
         let malformed = |what: &str| io::Error::other(format!("the broker sent {what}"));
         loop {
-            // After DISCONNECT it must not answer. So it has not heard it, either: a session gets it again.
+            // A client must not respond after DISCONNECT. It ignores messages, which a persistent session gets again.
             if self.clients[index].phase == Phase::Leaving {
                 return Ok(&[]);
             }
@@ -109,7 +109,7 @@ impl Fleet {
     }
 
     fn receive(&mut self, index: usize, payload: &[u8]) {
-        // Others may publish to the same topics, and a terminal may be owed what a run that was cut off has pushed.
+        // Ignores messages of other publishers on the same topics, and pushes left over from an interrupted run.
         let header = Header::read(payload).filter(|header| header.due_ns >= self.began_ns);
         let Some(header) = header else { return };
         let group = &mut self.groups[self.clients[index].group];
@@ -127,7 +127,7 @@ impl Fleet {
         self.publishers.arrived(header.stream, header.number);
     }
 
-    /// A message of this client is acknowledged, or refused for good.
+    /// Records that the broker has acknowledged or refused a message of this client.
     fn acknowledge(&mut self, index: usize, reason: u8) {
         if reason < REFUSED {
             self.tally.acknowledged += 1;
@@ -168,7 +168,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// A client is connected, and subscribed if it should be.
+    /// Completes a connection, after the CONNACK or, if the client subscribes, the SUBACK.
     fn ready(&mut self, index: usize) {
         let client = &mut self.clients[index];
         if client.phase != Phase::Subscribing {
@@ -177,7 +177,7 @@ impl Fleet {
         client.since_ns = self.now_ns;
         if matches!(self.then, Then::Churn { group, .. } if group == client.group) {
             client.failures = 0;
-            // It keeps its place until the broker has closed.
+            // The client counts towards the concurrency limit until the broker has closed the connection.
             client.phase = Phase::Leaving;
             self.leaving += 1;
             self.out.extend_from_slice(&DISCONNECT);

@@ -9,10 +9,10 @@ use rustix::{
     time::{ClockId, clock_gettime},
 };
 
-/// Open files that are no connections, with room to spare.
+/// A generous allowance for open files other than connections.
 const OTHER_FILES: u64 = 100;
 
-/// Raises the limit of open files as far as it goes.
+/// Raises the limit of open files to its maximum. Fails if that is too low for `clients`.
 pub(super) fn make_room(clients: u64) -> anyhow::Result<()> {
     let most = getrlimit(Resource::Nofile).maximum;
     if let Some(most) = most {
@@ -25,7 +25,6 @@ pub(super) fn make_room(clients: u64) -> anyhow::Result<()> {
         .context("raise the limit of open files")
 }
 
-/// CPU time since the process began.
 pub(super) fn cpu_s() -> f64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9

@@ -8,44 +8,44 @@ use crate::{
     step::{Assignment, Pace, Publish, Topic},
 };
 
-/// Bytes after which a batch leaves; the rest of what a publisher may send follows at the next turn.
+/// A batch is written once it has this many bytes. The publisher continues in the next turn.
 const BATCH_LEN: usize = 64 * 1024;
-/// Messages with QoS 1 or 2 that a publisher has unacknowledged at most, where the broker does not want fewer.
+/// The most unacknowledged QoS 1 and 2 messages of a publisher, unless the broker allows fewer.
 const IN_FLIGHT_MAX: u16 = 1_024;
-/// After so many seconds in which nothing came, a closed loop takes what is on its way for lost, and goes on.
+/// After this many seconds without an arrival, a closed loop treats its outstanding messages as lost and continues.
 const LOST_AFTER_S: u32 = 2;
-/// The same with QoS 1 and 2, where a message is more likely late.
+/// The same limit for QoS 1 and 2, where a message is more likely late than lost.
 const LATE_AFTER_S: u32 = 10;
 
 #[derive(Default)]
 pub(super) struct Publishers {
-    /// The index of the first one among the clients of the worker.
+    /// The index of the first publisher among the worker's clients.
     first_client: usize,
-    /// Its stream; the others follow.
+    /// The first publisher's stream. The others follow consecutively.
     first_stream: u32,
     qos: u8,
-    /// How many clients of this worker get each message.
+    /// The number of this worker's clients that receive each message.
     copies: u32,
-    /// Of these, how many are not connected: a closed loop does not wait for them.
+    /// How many of those clients are disconnected. A closed loop does not wait for them.
     pub(super) away: u32,
     list: Vec<Publisher>,
-    /// Places of those that may have something to send, each once.
+    /// The indexes in `list` of the publishers that may be able to send, each listed once.
     woken: Vec<usize>,
-    /// The step that is under way, if they publish in it.
+    /// Present during a `Publish` step.
     publishing: Option<Publishing>,
-    /// What all of them have unacknowledged.
+    /// The unacknowledged messages of all publishers.
     in_flight: u64,
 }
 
 struct Publisher {
     message: Message,
-    /// Messages so far: the number of the next one.
+    /// The number of messages sent, which is also the next sequence number.
     sent: u64,
-    /// Those before this step.
+    /// The value of `sent` at the start of this step.
     sent_before: u64,
-    /// In a closed loop whose messages are heard here.
+    /// Present in a closed loop whose receivers are in this worker.
     window: Option<Window>,
-    /// Messages that are not acknowledged.
+    /// The number of unacknowledged messages.
     in_flight: u16,
     in_flight_max: u16,
     last_id: u16,
@@ -59,20 +59,20 @@ struct Publishing {
 
 enum Paced {
     Outstanding(u32),
-    /// Publishers take turns. So many turns have been given.
+    /// Publishers take turns by the schedule. The number counts the turns given so far.
     PerSecond(Schedule, u64),
 }
 
-/// What [`Publishers::fill`] made.
+/// The result of [`Publishers::fill`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) messages: u64,
-    /// There is more to send at once.
+    /// Whether the publisher may have more to send at once.
     pub(super) goes_on: bool,
 }
 
 impl Publishers {
-    /// The first group that publishes; there is one at most.
+    /// Builds the publishers of the one group that has a topic, if there is one.
     pub(super) fn new(assignment: &Assignment) -> Self {
         let mut first_client = 0;
         for group in &assignment.groups {
@@ -108,12 +108,11 @@ impl Publishers {
         (0..self.list.len()).for_each(|place| self.wake(place));
     }
 
-    /// Nobody sends any more.
     pub(super) fn stop(&mut self) {
         self.publishing = None;
     }
 
-    /// Whether all have sent what they should, but for those that `is_gone` says cannot.
+    /// Returns whether every publisher has sent its `messages_each`, or is disconnected according to `is_gone`.
     pub(super) fn are_done(&self, is_gone: impl Fn(usize) -> bool) -> bool {
         let Some(publishing) = &self.publishing else { return false };
         let messages = publishing.messages_each;
@@ -121,9 +120,7 @@ impl Publishers {
         messages < u64::MAX && (0..self.list.len()).all(is_done)
     }
 
-    // ------------------------------------------------------------ who may send
-
-    /// Wakes those whose turn has come.
+    /// Wakes the publishers whose turn in the schedule has come.
     pub(super) fn wake_due(&mut self, now_ns: u64) {
         let Some(Publishing { pace: Paced::PerSecond(schedule, given), .. }) = &mut self.publishing else {
             return;
@@ -135,7 +132,7 @@ impl Publishers {
         turns.for_each(|turn| self.wake((turn % places) as usize));
     }
 
-    /// When somebody can send again, as far as time decides.
+    /// Returns when a publisher can next send: 0 if one is woken, or `u64::MAX` if none is scheduled.
     pub(super) fn next_ns(&self) -> u64 {
         match &self.publishing {
             _ if !self.woken.is_empty() => 0,
@@ -146,7 +143,7 @@ impl Publishers {
         }
     }
 
-    /// It may be able to send: looks at it at the next turn.
+    /// Makes the next turn check whether this publisher can send.
     pub(super) fn wake(&mut self, place: usize) {
         let publisher = &mut self.list[place];
         if self.publishing.is_some() && !publisher.is_woken {
@@ -155,14 +152,14 @@ impl Publishers {
         }
     }
 
-    /// The same of a client of the worker, which may be none that publishes.
+    /// Like `wake`, for a client index. Does nothing if the client is not a publisher.
     pub(super) fn wake_client(&mut self, client: usize) {
         if let Some(place) = self.place(client) {
             self.wake(place);
         }
     }
 
-    /// Takes the places of those woken into `places`, which is empty.
+    /// Moves the indexes of the woken publishers into `places`, which must be empty.
     pub(super) fn take_woken(&mut self, places: &mut Vec<usize>) {
         mem::swap(&mut self.woken, places);
         for place in places.iter() {
@@ -170,7 +167,7 @@ impl Publishers {
         }
     }
 
-    /// The place of a client of the worker, if it publishes.
+    /// Returns a client's index in `list`, if it is a publisher.
     fn place(&self, client: usize) -> Option<usize> {
         client.checked_sub(self.first_client).filter(|place| *place < self.list.len())
     }
@@ -179,9 +176,7 @@ impl Publishers {
         self.first_client + place
     }
 
-    // ------------------------------------------------------------ sending
-
-    /// Appends what a publisher may send now.
+    /// Appends the messages that a publisher may send now.
     pub(super) fn fill(&mut self, place: usize, now_ns: u64, out: &mut Vec<u8>) -> Batch {
         let mut messages = 0;
         while let Some(due_ns) = self.due(place, now_ns) {
@@ -205,7 +200,7 @@ impl Publishers {
         Batch { messages, goes_on: false }
     }
 
-    /// When the next message of a publisher is due, if it may leave now.
+    /// Returns the due time of a publisher's next message, if it may be sent now.
     fn due(&self, place: usize, now_ns: u64) -> Option<u64> {
         let publishing = self.publishing.as_ref()?;
         let publisher = &self.list[place];
@@ -228,8 +223,8 @@ impl Publishers {
         }
     }
 
-    /// Whether nothing tells that these messages have come, so that only the socket slows their publisher down. It sends
-    /// as many at a time as may be outstanding.
+    /// Returns whether to end the batch of a closed loop that gets neither deliveries nor acknowledgements. Only the
+    /// socket slows such a publisher down, so each batch is limited to the number of outstanding messages.
     fn is_unbounded(&self, messages: u64) -> bool {
         match &self.publishing {
             Some(Publishing { pace: Paced::Outstanding(max), .. }) => {
@@ -239,9 +234,7 @@ impl Publishers {
         }
     }
 
-    // ------------------------------------------------------------ what has come
-
-    /// A message has come to one more client of this worker.
+    /// Records that one more client of this worker has received a message.
     pub(super) fn arrived(&mut self, stream: u32, number: u64) {
         let Some(place) = stream.checked_sub(self.first_stream).map(|place| place as usize) else { return };
         if let Some(Publisher { window: Some(window), .. }) = self.list.get_mut(place)
@@ -251,7 +244,7 @@ impl Publishers {
         }
     }
 
-    /// PUBACK, PUBCOMP, or a refusal.
+    /// Records a PUBACK, a PUBCOMP or a refusal.
     pub(super) fn acknowledged(&mut self, client: usize) {
         let Some(place) = self.place(client) else { return };
         let publisher = &mut self.list[place];
@@ -262,7 +255,7 @@ impl Publishers {
         }
     }
 
-    /// A client has a new connection: what was unacknowledged in the old one stays so.
+    /// Records a new connection, and stops waiting for the acknowledgements of the previous one.
     pub(super) fn connected(&mut self, client: usize, receive_max: u16) {
         self.disconnected(client);
         if let Some(place) = self.place(client) {
@@ -276,7 +269,7 @@ impl Publishers {
         }
     }
 
-    /// Called each second: goes on where messages seem to be lost.
+    /// Lets closed loops continue if their outstanding messages seem lost. Called every second.
     pub(super) fn give_up_lost(&mut self) {
         let after_s = if self.qos == 0 { LOST_AFTER_S } else { LATE_AFTER_S };
         for place in 0..self.list.len() {
@@ -293,7 +286,7 @@ impl Publishers {
         self.in_flight
     }
 
-    /// Messages of each stream, of `count` streams.
+    /// Returns the number of messages sent in each of `count` streams.
     pub(super) fn sent(&self, count: u32) -> Vec<u64> {
         let mut sent = vec![0; count as usize];
         for (sent, publisher) in sent.iter_mut().skip(self.first_stream as usize).zip(&self.list) {
@@ -318,7 +311,7 @@ impl Publisher {
         }
     }
 
-    /// Messages sent in this step.
+    /// Returns the number of messages sent in this step.
     fn in_step(&self) -> u64 {
         self.sent - self.sent_before
     }

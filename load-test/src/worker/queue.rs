@@ -4,29 +4,29 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 
 use super::pace::Schedule;
 
-/// After the first failure; each further one doubles it, [`DOUBLED_MAX`] times at most.
+/// The pause after the first failure. Each further failure doubles it, at most [`DOUBLED_MAX`] times.
 const BACK_OFF_NS: u64 = 50_000_000;
 const DOUBLED_MAX: u32 = 5;
 
-/// Clients that are to connect: each at most once, so there are never more than clients.
+/// The clients that wait to connect. Each is queued at most once, which bounds the queue.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The earliest first, and of those the lowest.
+    /// Due times and client indexes, the earliest first.
     waiting: BinaryHeap<Reverse<(u64, usize)>>,
     under_way: u32,
     at_once: u32,
-    /// When connections may begin, and how many have.
+    /// The schedule of new connections, and how many have begun.
     pace: Option<(Schedule, u64)>,
 }
 
 impl Queue {
-    /// What holds from now on. Who is under way stays so.
+    /// Sets the limits for new connections. Attempts in progress continue.
     pub(super) fn set_pace(&mut self, at_once: u32, per_second: Option<f64>, now_ns: u64) {
         self.at_once = at_once;
         self.pace = per_second.map(|per_second| (Schedule::new(now_ns, per_second), 0));
     }
 
-    /// `failures`: in a row.
+    /// Queues a client, with a back-off for its consecutive `failures`.
     pub(super) fn add(&mut self, client: usize, failures: u32, now_ns: u64) {
         let back_off_ns = match failures.checked_sub(1) {
             Some(doubled) => BACK_OFF_NS << doubled.min(DOUBLED_MAX),
@@ -35,7 +35,7 @@ impl Queue {
         self.waiting.push(Reverse((now_ns + back_off_ns, client)));
     }
 
-    /// Who is to begin now: from here on it is under way.
+    /// Returns a client that may connect now, and counts its attempt as in progress.
     pub(super) fn next(&mut self, now_ns: u64) -> Option<usize> {
         if self.next_ns() > now_ns {
             return None;
@@ -48,7 +48,7 @@ impl Queue {
         Some(client)
     }
 
-    /// When somebody is to begin, as far as is known; `u64::MAX`: when somebody has finished, or never.
+    /// Returns when the next client may connect, or `u64::MAX` if none waits or the concurrency limit is reached.
     pub(super) fn next_ns(&self) -> u64 {
         match self.waiting.peek() {
             Some(Reverse((at_ns, _))) if self.under_way < self.at_once => {
@@ -59,12 +59,11 @@ impl Queue {
         }
     }
 
-    /// One that was under way has connected, or failed.
+    /// Records that an attempt has succeeded or failed.
     pub(super) fn finished(&mut self) {
         self.under_way -= 1;
     }
 
-    /// Nobody begins any more.
     pub(super) fn clear(&mut self) {
         self.waiting.clear();
     }

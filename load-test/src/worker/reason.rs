@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// A return code of 3.1.1, or a reason code of 5: the two do not overlap.
+/// Describes a return code of MQTT 3.1.1 or a reason code of MQTT 5. Their failure codes do not overlap.
 pub(super) fn words(code: u8) -> String {
     let words = match code {
         1 | 0x84 => "protocol version not supported",
@@ -29,14 +29,14 @@ pub(super) fn words(code: u8) -> String {
     words.to_owned()
 }
 
-/// Why a connection ended.
+/// Describes why a connection ended.
 pub(super) fn of(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "closed by the broker".to_owned(),
         io::ErrorKind::AddrNotAvailable => {
             "no local port is free; use more --target addresses or more --processes".to_owned()
         }
-        // Without the number of the error.
+        // Leaves out the OS error number.
         kind if error.raw_os_error().is_some() => kind.to_string(),
         _ => error.to_string(),
     }

@@ -17,22 +17,22 @@ use crate::{
     step::{Answer, Connect, Farewell, GroupName, Progress, Step, Tally},
 };
 
-/// How often clients are looked after.
+/// The interval between checks for pings and timeouts.
 const TICK_NS: u64 = 100_000_000;
 const TICKS_PER_SECOND: u64 = 10;
-/// Connections that come back at a time when they were lost: fewer than a listener usually has room for.
+/// The most concurrent reconnects, which is below the usual backlog of a listener.
 const RECONNECTING_MAX: u32 = 1_000;
 
 pub(super) struct Steps {
     pub(super) fleet: Fleet,
-    /// Streams of all workers.
+    /// The number of streams in all workers.
     streams: u32,
     under_way: Option<UnderWay>,
     ticks: u64,
     next_tick_ns: u64,
-    /// Waited for sockets, since the worker began.
+    /// The total time that the worker has waited for sockets.
     waited_ns: u64,
-    /// Of the steps before.
+    /// `published` and `received` are the totals of the finished steps.
     published: u64,
     received: u64,
 }
@@ -40,9 +40,9 @@ pub(super) struct Steps {
 struct UnderWay {
     kind: Kind,
     began_ns: u64,
-    /// `u64::MAX`: it ends by itself.
+    /// `u64::MAX` if the step has no time limit.
     until_ns: u64,
-    /// What there was when it began.
+    /// The values of `cpu_s` and `waited_ns` at the start of the step.
     cpu_s: f64,
     waited_ns: u64,
 }
@@ -53,7 +53,7 @@ enum Kind {
     Drain {
         sent: Vec<u64>,
         patience_ns: u64,
-        /// [`Fleet::firsts`] when everything has come.
+        /// The value of [`Fleet::firsts`] once all messages have arrived.
         firsts: u64,
     },
     Hold,
@@ -83,7 +83,7 @@ impl Steps {
         let began_ns = now_ns();
         let fleet = &mut self.fleet;
         fleet.now_ns = began_ns;
-        // Who has not come back when a Hold is over does so in the Drain after it, and gets its messages.
+        // Clients that have not reconnected by the end of a `Hold` continue in the `Drain`, to get their messages.
         if !matches!(step, Step::Drain { .. }) {
             fleet.connect_no_more();
         }
@@ -125,32 +125,32 @@ impl Steps {
         let cpu_s = process::cpu_s();
         let waited_ns = self.waited_ns;
         self.under_way = Some(UnderWay { kind, began_ns, until_ns, cpu_s, waited_ns });
-        // It may be over at once.
+        // Forces a turn now, because the step may already be complete.
         self.next_tick_ns = began_ns;
         Ok(())
     }
 
-    /// As if the time of the step were over. It may be over already.
+    /// Ends the current step, if there is one, as if its time were over.
     pub(super) fn stop(&mut self) {
         if let Some(step) = &mut self.under_way {
             step.until_ns = 0;
         }
     }
 
-    /// There was a look at the sockets, for which the worker waited.
+    /// Records the time spent waiting in a poll.
     pub(super) fn woke_up(&mut self, asleep_ns: u64, now_ns: u64) {
         self.waited_ns += now_ns.saturating_sub(asleep_ns);
         self.fleet.now_ns = now_ns;
     }
 
-    /// When there is something to do whatever sockets say.
+    /// Returns when the next turn is due even without socket events.
     pub(super) fn next_ns(&self) -> u64 {
         let until_ns = self.under_way.as_ref().map_or(u64::MAX, |step| step.until_ns);
         let Fleet { queue, publishers, .. } = &self.fleet;
         self.next_tick_ns.min(until_ns).min(queue.next_ns()).min(publishers.next_ns())
     }
 
-    /// Does what is due. Answers what is to be told, if anything.
+    /// Does the work that is due, and returns a message for the coordinator if there is one.
     pub(super) fn turn(&mut self) -> Option<Answer> {
         let fleet = &mut self.fleet;
         fleet.connect();
@@ -198,7 +198,7 @@ impl Steps {
             }
             Kind::Drain { patience_ns, firsts, .. } => {
                 let last_ns = step.began_ns.max(fleet.received_ns).max(fleet.acknowledged_ns);
-                // Publishers wait for their acknowledgements, too.
+                // The drain also waits for the publishers' acknowledgements.
                 let has_all = fleet.firsts >= *firsts && fleet.publishers.in_flight() == 0;
                 is_late || has_all || fleet.now_ns >= last_ns.saturating_add(*patience_ns)
             }
@@ -206,7 +206,7 @@ impl Steps {
             Kind::Disconnect => is_late || fleet.leaving == 0,
             Kind::Churn => {
                 if is_late {
-                    // Those that are at it finish, or are ended when the broker does not answer.
+                    // Clients in mid-cycle still finish, or time out if the broker does not respond.
                     fleet.end_churn();
                     step.until_ns = u64::MAX;
                 }
@@ -234,7 +234,7 @@ impl Steps {
         let waited_ns = self.waited_ns - step.waited_ns;
         Some(Box::new(Tally {
             began_ns: step.began_ns,
-            // Nothing was sent or received: it took no time.
+            // A step that sent or received nothing takes no time.
             ended_ns: ended_ns.max(step.began_ns),
             missing,
             sent: fleet.publishers.sent(self.streams),
@@ -252,7 +252,7 @@ impl Fleet {
         found.with_context(|| format!("the step is for the group {name:?}, which this worker does not have"))
     }
 
-    /// Of the first messages of each stream, what somebody lacks.
+    /// Returns the number of outstanding deliveries, given the number of messages `sent` in each stream.
     fn missing(&self, sent: &[u64]) -> u64 {
         self.groups.iter().map(|group| group.streams.missing(sent)).sum()
     }
@@ -271,7 +271,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Those that were lost before this step come back first.
+    /// Enables reconnecting, and queues the clients that lost their connection before this step.
     fn begin_reconnect(&mut self) {
         self.then = Then::Reconnect;
         self.queue.set_pace(RECONNECTING_MAX, None, self.now_ns);
@@ -282,7 +282,7 @@ impl Fleet {
         }
     }
 
-    /// Those that are connecting finish.
+    /// Starts no further connections. Attempts in progress continue.
     fn connect_no_more(&mut self) {
         self.then = Then::Nothing;
         self.queue.clear();
@@ -308,7 +308,7 @@ impl Fleet {
         !goes_on && self.queue.is_idle() && self.leaving == 0
     }
 
-    /// Connects a client unless it is connected, whatever has failed before.
+    /// Forgets a client's failures, and queues it if it is disconnected.
     fn begin_anew(&mut self, index: usize) {
         let client = &mut self.clients[index];
         client.failures = 0;

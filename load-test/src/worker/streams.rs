@@ -6,36 +6,35 @@ use standard_push::users;
 
 use crate::step::Hears;
 
-/// Ranges of missing messages that are remembered of one stream and client. Where there are more, what is missing in the
-/// oldest is given up: if it comes after all, it looks like a duplicate.
+/// The most ranges of missing messages kept for one stream and client. Beyond that, the oldest range counts as lost,
+/// and a message from it that still arrives counts as a duplicate.
 const GAPS_MAX: usize = 1_024;
-/// No publisher gets so far: a higher number was changed on its way.
+/// No publisher reaches this sequence number, so a higher one was corrupted.
 const NUMBER_MAX: u64 = 1 << 40;
 
-/// How a message came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
     First,
-    /// For the first time, but after a newer one.
+    /// A first delivery that arrived after a newer message.
     Late,
-    /// Once more; or it is none that this client must get, and so one too many as well.
+    /// A duplicate, or a message that this client must not receive.
     Again,
 }
 
-/// What came of one stream: 16 bytes while nothing is missing.
+/// Tracks the received messages of one stream. It takes 16 bytes while none is missing.
 #[derive(Debug, Default)]
 struct Tracker {
-    /// The number after the highest that came.
+    /// The highest number received, plus one.
     next: u64,
     gaps: Option<Box<Gaps>>,
 }
 
-/// What is missing below [`Tracker::next`].
+/// The missing messages below [`Tracker::next`].
 #[derive(Debug, Default)]
 struct Gaps {
-    /// Ascending, apart from each other, none empty.
+    /// Ascending, disjoint and not empty.
     ranges: VecDeque<Range<u64>>,
-    /// Messages that were missing in ranges no longer remembered.
+    /// The number of missing messages in ranges that were dropped.
     given_up: u64,
 }
 
@@ -58,7 +57,7 @@ impl Tracker {
         Arrival::Late
     }
 
-    /// Of the first `sent` messages.
+    /// Returns how many of the first `sent` messages are missing.
     fn missing(&self, sent: u64) -> u64 {
         let gaps = self.gaps.as_ref().map_or(0, |gaps| gaps.missing());
         gaps + sent.saturating_sub(self.next)
@@ -66,7 +65,7 @@ impl Tracker {
 }
 
 impl Gaps {
-    /// Behind all others.
+    /// `range` must come after all existing ranges.
     fn add(&mut self, range: Range<u64>) {
         while self.ranges.len() >= GAPS_MAX
             && let Some(oldest) = self.ranges.pop_front()
@@ -76,7 +75,7 @@ impl Gaps {
         self.ranges.push_back(range);
     }
 
-    /// Whether `number` was missing.
+    /// Removes `number` from the gaps, and returns whether it was missing.
     fn fill(&mut self, number: u64) -> bool {
         let at = self.ranges.partition_point(|range| range.end <= number);
         let Some(range) = self.ranges.get_mut(at).filter(|range| range.contains(&number)) else {
@@ -100,15 +99,15 @@ impl Gaps {
     }
 }
 
-/// The streams that the clients of one group hear.
+/// The trackers of one group's clients.
 #[derive(Debug)]
 pub(super) struct Streams {
     hears: Hears,
-    /// The number of the first client: also that of its own stream.
+    /// The number of the first client, which is also the number of its own stream.
     first: u32,
-    /// How many streams there are.
+    /// The total number of streams.
     count: u32,
-    /// By client and then by stream, as far as they hear them.
+    /// One tracker for each stream that a client receives, ordered by client. A shared subscription has one per stream.
     trackers: Vec<Tracker>,
 }
 
@@ -124,12 +123,12 @@ impl Streams {
         Self { hears, first: clients.start, count, trackers }
     }
 
-    /// Whether every message goes to each client of the group.
+    /// Returns whether every client of the group receives every message.
     pub(super) fn go_to_all(&self) -> bool {
         self.hears == Hears::All
     }
 
-    /// A message came to the client at `place` of the group.
+    /// Records a message for the client at index `place` in the group.
     pub(super) fn take(&mut self, place: usize, stream: u32, number: u64) -> Arrival {
         let at = match self.hears {
             _ if number > NUMBER_MAX => return Arrival::Again,
@@ -145,7 +144,7 @@ impl Streams {
         }
     }
 
-    /// What has not come, if so much was sent of each stream.
+    /// Returns the number of outstanding deliveries, given the number of messages `sent` in each stream.
     pub(super) fn missing(&self, sent: &[u64]) -> u64 {
         let stream = |at: usize| match self.hears {
             Hears::Own => Some(self.first as usize + at),

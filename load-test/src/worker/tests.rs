@@ -1,4 +1,4 @@
-//! A worker without a coordinator, against a broker that sends each client its own messages back.
+//! Tests a worker without a coordinator, against a broker that sends each client its own messages back.
 
 use std::{
     io::{Read as _, Write as _},
@@ -11,10 +11,10 @@ use crate::step::{
     Version,
 };
 
-/// So long that only a step that does not end reaches it.
+/// Only a step that never ends reaches this limit.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Speaks just enough of 3.1.1, until its client says good-bye.
+/// Serves one client with a minimal MQTT 3.1.1, until it sends DISCONNECT.
 fn echo(mut client: TcpStream) -> io::Result<()> {
     loop {
         let mut head = [0; 2];
@@ -44,7 +44,7 @@ fn broker() -> SocketAddr {
     address
 }
 
-/// Two clients that publish to themselves.
+/// Returns a worker with two clients that publish to themselves.
 fn worker(address: SocketAddr) -> Worker {
     let target = Target {
         addresses: vec![address],
@@ -111,7 +111,7 @@ fn clients_connect_publish_hear_everything_and_leave() {
 
 #[test]
 fn a_broker_that_is_not_there_is_tried_so_often_and_counted() {
-    // Closed at once, so nobody listens there.
+    // The listener is closed at once, so the address refuses connections.
     let listener = TcpListener::bind("127.0.0.1:0").expect("listen");
     let address = listener.local_addr().expect("an address");
     drop(listener);

@@ -17,7 +17,7 @@ use rustls::{
 
 use crate::step::Tls;
 
-/// How all clients of a worker do TLS. They share the tickets of sessions that can be resumed.
+/// The TLS configuration of a worker's clients. They share the tickets for session resumption.
 pub(super) struct TlsClient {
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
@@ -68,7 +68,7 @@ impl Read for TlsStream {
             }
             self.tls.read_tls(&mut self.tcp)?;
             let state = self.tls.process_new_packets();
-            // The next part of the handshake, or why it failed. What does not leave now leaves with the next write.
+            // Sends the next handshake message or an alert. The next write sends any remainder.
             let _ = self.flush();
             state.map_err(invalid)?;
         }
@@ -76,7 +76,7 @@ impl Read for TlsStream {
 }
 
 impl Write for TlsStream {
-    /// Takes bytes during the handshake, too: they leave with its end.
+    /// Also accepts bytes during the handshake, and sends them when it completes.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.flush()?;
         let len = self.tls.writer().write(bytes)?;

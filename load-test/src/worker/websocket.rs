@@ -11,12 +11,12 @@ use tungstenite::{
     error::ProtocolError, handshake::MidHandshake, http::HeaderValue, protocol::WebSocketConfig,
 };
 
-/// Of each connection, for as long as it lives.
+/// Each connection keeps a buffer of this size for its lifetime.
 const READ_BUFFER_LEN: usize = 4 * 1024;
 
 pub(super) struct WebSocket<S: Read + Write> {
     state: State<S>,
-    /// Of the last frame, what no buffer had room for.
+    /// The rest of the last frame, which did not fit into the caller's buffer.
     unread: Bytes,
 }
 
@@ -28,11 +28,11 @@ enum State<S: Read + Write> {
 }
 
 impl<S: Read + Write> WebSocket<S> {
-    /// The handshake goes on with each read and write.
+    /// Starts the handshake, which later reads and writes continue.
     pub(super) fn begin(wire: S, address: SocketAddr) -> io::Result<Self> {
         let mut request = format!("ws://{address}/mqtt").into_client_request().map_err(io_error)?;
         request.headers_mut().insert("Sec-WebSocket-Protocol", HeaderValue::from_static("mqtt"));
-        // Frames leave as they are written.
+        // Without a write buffer, each frame is sent immediately.
         let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_LEN).write_buffer_size(0);
         let handshake = ClientHandshake::start(wire, request, Some(config)).map_err(io_error)?;
         Ok(Self { state: State::Opening(handshake), unread: Bytes::new() })
@@ -46,7 +46,7 @@ impl<S: Read + Write> WebSocket<S> {
         }
     }
 
-    /// `WouldBlock` until the broker has agreed.
+    /// Continues the handshake, and fails with `WouldBlock` until it is complete.
     fn open(&mut self) -> io::Result<&mut tungstenite::WebSocket<S>> {
         if matches!(self.state, State::Opening(_))
             && let State::Opening(handshake) = mem::replace(&mut self.state, State::Closed)
@@ -83,10 +83,10 @@ impl<S: Read + Write> Read for WebSocket<S> {
 impl<S: Read + Write> Write for WebSocket<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let socket = self.open()?;
-        // So there is never more than one frame held back.
+        // Flushing first keeps at most one frame buffered.
         socket.flush().map_err(io_error)?;
         match socket.write(Message::binary(bytes.to_vec())).map_err(io_error) {
-            // The frame was taken all the same.
+            // After `WouldBlock`, the frame is still buffered, and so counts as written.
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
             _ => Ok(bytes.len()),
         }

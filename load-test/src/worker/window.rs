@@ -1,23 +1,23 @@
 //! Tracks one publisher's outstanding messages, which a closed loop waits for.
 
-/// Longest window: 256 KiB of memory for a publisher.
+/// The longest window, which takes 256 KiB of memory per publisher.
 const LEN_MAX: u32 = 65_536;
 
-/// From the first message that somebody lacks to the newest one.
+/// The messages from the oldest one that a client still lacks to the newest one.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// How many clients lack message `n`, at `n` modulo the length, which is a power of two.
+    /// The number of clients that lack message `n`, at index `n` modulo the length, which is a power of two.
     lacking: Box<[u32]>,
     oldest: u64,
     next: u64,
-    /// How often a message has come to somebody.
+    /// The total number of deliveries.
     arrivals: u64,
-    /// What [`Window::is_stuck`] saw: the arrivals until then, and how often. `None`: it has not looked yet.
+    /// The value of `arrivals` at the last call of [`Window::is_stuck`], and for how many calls it has not changed.
     seen: Option<(u64, u32)>,
 }
 
 impl Window {
-    /// For at most `len_max` messages, of which the first will have the number `next`.
+    /// Creates a window for at most `len_max` messages, starting at the number `next`.
     pub(super) fn new(len_max: u32, next: u64) -> Self {
         let len = len_max.clamp(1, LEN_MAX).next_power_of_two() as usize;
         Self { lacking: vec![0; len].into_boxed_slice(), oldest: next, next, arrivals: 0, seen: None }
@@ -31,14 +31,14 @@ impl Window {
         self.len() < u64::from(len_max.min(LEN_MAX))
     }
 
-    /// The next message goes to so many clients, at least one.
+    /// Adds the next message, which `copies` clients must receive. `copies` must be at least 1.
     pub(super) fn add(&mut self, copies: u32) {
         let at = self.place(self.next);
         self.lacking[at] = copies;
         self.next += 1;
     }
 
-    /// One more client has got a message. Answers whether there is more room now.
+    /// Records a delivery, and returns whether that made room in the window.
     pub(super) fn arrived(&mut self, number: u64) -> bool {
         self.arrivals += 1;
         if !(self.oldest..self.next).contains(&number) {
@@ -53,8 +53,8 @@ impl Window {
         self.oldest > before
     }
 
-    /// Whether nothing has come between the last `looks` calls and the one before them. That the oldest message stays is
-    /// no sign: a broker may send all that it has to one client after the other.
+    /// Returns whether messages are outstanding and none has arrived during the last `looks` intervals between calls.
+    /// The age of the oldest message proves nothing, because a broker may send its whole queue to one client at a time.
     pub(super) fn is_stuck(&mut self, looks: u32) -> bool {
         let times = match self.seen {
             Some((arrivals, times)) if self.len() > 0 && arrivals == self.arrivals => times + 1,
@@ -64,7 +64,7 @@ impl Window {
         times >= looks
     }
 
-    /// Waits for nothing any more.
+    /// Stops waiting for all outstanding messages.
     pub(super) fn give_up(&mut self) {
         self.oldest = self.next;
         self.seen = None;

@@ -13,21 +13,21 @@ use super::{tls::TlsStream, websocket::WebSocket};
 pub(super) enum Wire {
     Tcp(TcpStream),
     Tls(Box<TlsStream>),
-    /// Over one of the other two.
+    /// Runs over one of the other two variants.
     WebSocket(Box<WebSocket<Self>>),
 }
 
 impl Wire {
-    /// Whether a read that does not fill its buffer has taken everything, so that an event will tell of more. The others
-    /// hold back what has come with it.
+    /// Returns whether a read that does not fill its buffer has drained the socket, so that an event will announce more
+    /// data. TLS and WebSocket may still hold buffered data after such a read.
     pub(super) fn short_read_drains(&self) -> bool {
         matches!(self, Self::Tcp(_))
     }
 
-    /// Ends the connection by a reset: its port is free at once, and not after a minute as with an orderly end.
+    /// Closes the connection with a reset, which frees its port at once instead of after a minute.
     pub(super) fn reset(self) {
         if let Some(tcp) = self.tcp() {
-            // Where it fails, it ends in an orderly way.
+            // If this fails, the connection closes normally.
             let _ = SockRef::from(tcp).set_linger(Some(Duration::ZERO));
         }
     }
@@ -60,7 +60,7 @@ impl Write for Wire {
         }
     }
 
-    /// Writes what is held back here. `WouldBlock` when some is left.
+    /// Writes the data that TLS or WebSocket has buffered. Fails with `WouldBlock` if some remains.
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Tcp(_) => Ok(()),

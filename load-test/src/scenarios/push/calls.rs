@@ -16,25 +16,25 @@ use super::{
 };
 use crate::{clock::now_ns, latency::Latencies, push_api::Api};
 
-/// Between two looks at a status.
+/// The interval at which a push's status is polled.
 const LOOK: Duration = Duration::from_millis(5);
-/// A push that is not where it should be after this never will be.
+/// The run fails if it waits this long for a delivery or a receipt.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) type Shared<C = Content> = Rc<RefCell<Source<C>>>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Calls {
-    /// A call for each push, so many at a time.
+    /// One call per push, with `in_flight` concurrent calls.
     Unary { in_flight: u32 },
-    /// A call for `len` pushes, so many calls at a time.
+    /// One call per `len` pushes, with `in_flight` concurrent calls.
     Batch { in_flight: u32, len: u32 },
-    /// One call for all, with so many pushes that are not answered.
+    /// One call for all pushes, of which at most `in_flight` await a response.
     Stream { in_flight: u32 },
 }
 
-/// Pushes until the source has no more. There are never calls at a time for the same terminal: which is accepted first
-/// would be chance, and its messages out of order.
+/// Pushes until the source has no more. Concurrent calls never address the same terminal, because they could be
+/// accepted in either order, which would reorder its messages.
 pub(crate) async fn push(source: &Shared, api: &Api, calls: Calls) -> Result<()> {
     let callers = match calls {
         Calls::Unary { in_flight } | Calls::Batch { in_flight, .. } => {
@@ -97,7 +97,7 @@ async fn batch(source: Shared, api: Api, mut turns: Turns, len: u32) -> Result<(
     }
 }
 
-/// One half sends as long as there is room, the other takes answers and makes room.
+/// Sends pushes and reads responses concurrently. Each response makes room for another push.
 async fn stream(source: Shared, api: Api, mut turns: Turns, in_flight: u32) -> Result<()> {
     let (requests, receiver) = mpsc::channel(1);
     let mut answers = api.push_stream(receiver).await?;
@@ -111,7 +111,7 @@ async fn stream(source: Shared, api: Api, mut turns: Turns, in_flight: u32) -> R
             let request = source.borrow().request(&due);
             requests.send(request).await.context("the stream of pushes ended early")?;
         }
-        // So that the server ends it, too.
+        // Closing the requests makes the server end the responses.
         drop(requests);
         Ok::<_, anyhow::Error>(())
     };
@@ -133,7 +133,7 @@ async fn stream(source: Shared, api: Api, mut turns: Turns, in_flight: u32) -> R
     Ok(())
 }
 
-/// A push that was not accepted with the others is made by itself, which repeats it or says why it is refused.
+/// Records a result from a batch or stream. A refused push is repeated alone, which retries it or gives the reason.
 async fn answered(source: &Shared, api: &Api, due: &Due, result: PushResult) -> Result<()> {
     match result.response {
         Some(response) => source.borrow_mut().accepted(due, response.push),
@@ -149,7 +149,7 @@ pub(super) async fn next<C>(source: &Shared<C>, turns: &mut Turns) -> Option<Due
     Some(wait(due).await)
 }
 
-/// One push at a time: the next begins when status says that `terminals` have the last. Answers how long each took.
+/// Sends one push at a time, and waits until its status counts `terminals` receivers. Returns the durations.
 pub(super) async fn one_by_one(source: &Shared, api: &Api, terminals: u64) -> Result<Latencies> {
     let mut times = Latencies::default();
     let mut turns = Turns::of(0, 1);
@@ -178,7 +178,8 @@ async fn delivered(api: &Api, push: u64, terminals: u64) -> Result<()> {
     }
 }
 
-/// Takes receipts while pushes are made, and until `terminals` have each. Answers how long that took since it was due.
+/// Follows the receipts while `pushing` runs, and then until each push has reached `terminals` terminals. Returns the
+/// times from when each push was due until its last receipt.
 pub(super) async fn follow_receipts(
     source: &Shared,
     api: &Api,

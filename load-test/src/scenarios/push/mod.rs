@@ -149,8 +149,7 @@ fn findings<C>(args: &PushArgs, run: &mut Run, source: &Source<C>, phase: Phase,
     found
 }
 
-/// Pushes for as long as the source has some. Answers how long it took until the API told that terminals have them, if
-/// that was waited for.
+/// Pushes until the source has no more. Returns the times until the API reported each delivery, if they are measured.
 async fn work(args: &PushArgs, connected: u64, source: &Shared, api: &Api) -> Result<Latencies> {
     let in_flight = args.in_flight;
     if args.to == To::All && args.common.load.rate.is_none() {
@@ -170,12 +169,12 @@ async fn work(args: &PushArgs, connected: u64, source: &Shared, api: &Api) -> Re
     calls::follow_receipts(source, api, terminals, pushing).await
 }
 
-/// What connected terminals must get.
+/// Returns the number of messages in each stream that connected terminals must receive.
 fn sent<C>(args: &PushArgs, source: &Shared<C>) -> Vec<u64> {
     if args.to == To::Offline { Vec::new() } else { source.borrow().sent() }
 }
 
-/// Names that no client of this program has.
+/// Registers terminals with ids that no client of this program connects with.
 async fn register_offline(api: &Api, count: u32) -> Result<Vec<String>> {
     let ids: Vec<_> = (0..count).map(|number| format!("load-offline-{number}")).collect();
     api.register(ids.iter().cloned()).await?;

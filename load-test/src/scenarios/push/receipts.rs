@@ -6,23 +6,23 @@ use cluster_grpc::admin::ReceiptDelta;
 
 use crate::latency::Latencies;
 
-/// Pushes whose receipts are waited for.
+/// The pushes that wait for their receipts.
 #[derive(Debug)]
 pub(super) struct Receipts {
-    /// How many terminals must have a push.
+    /// The number of terminals that must receive each push.
     terminals: u64,
-    /// By push. Those of others are among them, so there is one for each push of the app at most.
+    /// Keyed by push id. Pushes of other senders also get an entry, so there is at most one per push of the app.
     open: HashMap<u64, Open>,
-    /// How many of these are ours.
+    /// The number of entries in `open` that this run sent.
     waiting: u64,
     times: Latencies,
 }
 
 #[derive(Debug, Default)]
 struct Open {
-    /// Absent: its call is not answered yet, or it is not ours.
+    /// `None` if the call has no response yet, or another sender made the push.
     due_ns: Option<u64>,
-    /// So many terminals have it.
+    /// The number of terminals that have received the push.
     has: u64,
 }
 
@@ -38,7 +38,7 @@ impl Receipts {
     }
 
     pub(super) fn told(&mut self, delta: &ReceiptDelta, now_ns: u64) {
-        // With QoS 0 nobody says more than that it was sent.
+        // With QoS 0, `sent` is the final state.
         if delta.state == "delivered" || delta.state == "sent" {
             self.open.entry(delta.push).or_default().has += delta.terminals;
             self.settle(delta.push, now_ns);

@@ -14,17 +14,17 @@ use crate::{
     payload::{HEADER_LEN, Header},
 };
 
-/// What is left of a run goes by itself after this.
+/// Pushes that a run leaves undelivered expire after this time.
 const TIME_TO_LIVE: Duration = Duration::from_secs(600);
 
-/// What all pushes have in common.
+/// The settings that all pushes share.
 #[derive(Debug)]
 pub(crate) struct Message {
     pub(crate) topic: String,
     pub(crate) qos: u8,
     /// At least [`HEADER_LEN`].
     pub(crate) payload_len: usize,
-    /// Each push has an idempotency key, so that it is accepted once however often it is repeated.
+    /// Gives each push an idempotency key, so that a retry cannot duplicate it.
     pub(crate) with_keys: bool,
     /// The payload is filled with random bytes instead of text.
     pub(crate) is_random: bool,
@@ -32,13 +32,13 @@ pub(crate) struct Message {
 
 #[derive(Debug)]
 pub(crate) enum Whom {
-    /// All who are registered; their messages are one stream.
+    /// All registered terminals, as one stream.
     Everyone,
-    /// One terminal after the other; the messages of each are its own stream.
+    /// Each terminal in turn, with one stream per terminal.
     Each(Vec<String>),
 }
 
-/// A push whose turn it is.
+/// The next push of a stream, and when it is due.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Due {
     stream: usize,
@@ -46,8 +46,8 @@ pub(crate) struct Due {
     due_ns: u64,
 }
 
-/// The streams of one of several callers, in turn. No other has them: of two calls at a time either may be accepted
-/// first, and the messages of a terminal would be out of order.
+/// Cycles through the streams of one caller. Callers share no stream, because concurrent calls can be accepted in
+/// either order, which would reorder a terminal's messages.
 #[derive(Debug)]
 pub(super) struct Turns {
     next: usize,
@@ -55,7 +55,7 @@ pub(super) struct Turns {
     callers: usize,
 }
 
-/// What the requests of pushes over gRPC are made of.
+/// The message and audience of pushes over gRPC.
 #[derive(Debug)]
 pub(crate) struct Content {
     message: Message,
@@ -66,27 +66,27 @@ pub(crate) struct Content {
 #[derive(Debug)]
 pub(crate) struct Source<C = Content> {
     content: C,
-    /// Pushes of each stream so far.
+    /// The number of pushes in each stream so far.
     sent: Vec<u64>,
     part: Part,
-    /// Where they are waited for.
+    /// Present while receipts are followed.
     pub(super) receipts: Option<Receipts>,
-    /// For the progress of the run.
+    /// The counter for the progress display.
     pushed: Rc<Cell<u64>>,
 }
 
-/// Since pushing last began.
+/// The schedule and counts since the last call of `begin`.
 #[derive(Debug, Default)]
 struct Part {
     began_ns: u64,
     end_ns: u64,
-    /// Absent: whenever a call is free.
+    /// Without a rate, a push is due whenever a caller is free.
     per_second: Option<f64>,
     taken: u64,
     accepted: u64,
     last_accepted_ns: u64,
     latency: Latencies,
-    /// A moment that something was broken at, and when the first push due after it was accepted.
+    /// When a node was killed, and when the first push that was due after that was accepted.
     broken_ns: Option<u64>,
     mended_ns: Option<u64>,
 }
@@ -98,7 +98,7 @@ impl Due {
 }
 
 impl Turns {
-    /// There are at least as many streams as callers.
+    /// There must be at least as many streams as callers.
     pub(super) fn of(caller: u32, callers: u32) -> Self {
         Self { next: caller as usize, first: caller as usize, callers: callers as usize }
     }
@@ -158,19 +158,18 @@ impl<C> Source<C> {
         Self { content, sent: vec![0; streams], part: Part::default(), receipts: None, pushed }
     }
 
-    /// Pushes are due from now on, for so long. What was counted until now is forgotten.
+    /// Makes pushes due for the next `seconds`, and resets the counts and latencies of accepted pushes.
     pub(crate) fn begin(&mut self, seconds: f64, per_second: Option<f64>) {
         let began_ns = now_ns();
         let end_ns = began_ns + (seconds * 1e9) as u64;
         self.part = Part { began_ns, end_ns, per_second, ..Part::default() };
     }
 
-    /// No more are due.
     pub(crate) fn end(&mut self) {
         self.part.end_ns = now_ns();
     }
 
-    /// The next push, with when it is due; none when the time is over. Time is what `now_ns` says.
+    /// Returns the caller's next push, or `None` if the time is over at `now_ns`.
     pub(super) fn take(&mut self, turns: &mut Turns, now_ns: u64) -> Option<Due> {
         let part = &mut self.part;
         let scheduled = |per_second: f64| part.began_ns + (part.taken as f64 / per_second * 1e9) as u64;
@@ -208,7 +207,7 @@ impl<C> Source<C> {
         self.part.broken_ns = Some(now_ns);
     }
 
-    /// From that moment until a push that was due after it was accepted.
+    /// Returns the seconds from the kill until the first push that was due after it was accepted.
     pub(crate) fn mended_after_s(&self) -> Option<f64> {
         Some((self.part.mended_ns? - self.part.broken_ns?) as f64 / 1e9)
     }
@@ -222,7 +221,7 @@ impl<C> Source<C> {
         self.part.accepted as f64 / (ns as f64 / 1e9)
     }
 
-    /// From when each was due to its acceptance.
+    /// Returns the times from when each push was due until it was accepted.
     pub(crate) fn latency(&self) -> &Latencies {
         &self.part.latency
     }
@@ -231,20 +230,19 @@ impl<C> Source<C> {
         self.sent.len() as u32
     }
 
-    /// Messages of each stream, from the first one on.
+    /// Returns the number of pushes in each stream, including those of the warm-up.
     pub(crate) fn sent(&self) -> Vec<u64> {
         self.sent.clone()
     }
 }
 
-/// Waits until a push is due.
 pub(super) async fn wait(due: Due) -> Due {
     match due.due_ns.checked_sub(now_ns()) {
-        // Late: the calls before it took long, and that is part of how long this one takes.
+        // The push is late because earlier calls were slow, and that delay counts towards its latency.
         None | Some(0) => due,
         Some(early_ns) => {
             sleep(Duration::from_nanos(early_ns)).await;
-            // The timer is up to a millisecond late, which is no fault of the server.
+            // The timer fires up to a millisecond late, which must not count against the server.
             Due { due_ns: now_ns(), ..due }
         }
     }

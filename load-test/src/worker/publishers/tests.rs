@@ -3,7 +3,7 @@
 use super::*;
 use crate::step::{Group, GroupName, Hears, Target, Transport, Version};
 
-/// Two publishers, the clients 3 and 4 of their worker, as streams 5 and 6.
+/// Returns two publishers, which are clients 3 and 4 of their worker and send streams 5 and 6.
 fn publishers(qos: u8, copies: u32, pace: Pace, messages_each: Option<u64>) -> Publishers {
     let group = |name, numbers, topic| Group {
         name,
@@ -37,7 +37,7 @@ fn publishers(qos: u8, copies: u32, pace: Pace, messages_each: Option<u64>) -> P
     publishers
 }
 
-/// What each of those sends who were woken.
+/// Returns the index of each woken publisher, and how many messages it sends.
 fn turn(publishers: &mut Publishers, now_ns: u64) -> Vec<(usize, u64)> {
     let mut places = Vec::new();
     publishers.take_woken(&mut places);
