@@ -10,7 +10,6 @@ use prost_reflect::{
     MethodDescriptor,
     bytes::{Buf as _, BufMut as _},
 };
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tonic::{
     Request, Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
@@ -25,11 +24,11 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn start() -> Self {
-        // Each thread's stack and heap count as data, so the result must not depend on the number of cores.
-        let site = Site::start_dev(&[("TOKIO_WORKER_THREADS", "2")]);
-        let pid = Pid::from_raw(site.node(1).pid().unwrap().cast_signed());
-        prlimit(pid, Resource::Data, Rlimit { current: Some(1 << 30), maximum: Some(1 << 30) })
-            .expect("prlimit");
+        let site = Site::start_dev_with(|node| {
+            node.data_limit = Some(1 << 30);
+            // Each thread's stack and heap count as data, so the result must not depend on the number of cores.
+            node.environment = &[("TOKIO_WORKER_THREADS", "2")];
+        });
         Self { admin: site.token().to_owned(), site }
     }
 

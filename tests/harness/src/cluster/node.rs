@@ -48,6 +48,8 @@ pub struct Node {
     pub unreleased_config: Option<String>,
     /// Environment variables for the process. They can also add settings to a section that the config already has.
     pub environment: &'static [(&'static str, &'static str)],
+    /// The most bytes of the process's data segment. Not for a node with its own network namespace.
+    pub data_limit: Option<u64>,
     /// The port of a listener for MQTT over TLS, and the file with its certificate and key.
     pub mqtt_tls: Option<(u16, PathBuf)>,
     /// Whether the node runs `carillon dev --anonymous`, which needs no config.
@@ -87,6 +89,7 @@ impl Node {
             ports,
             unreleased_config: None,
             environment: &[],
+            data_limit: None,
             mqtt_tls: None,
             is_dev: false,
             binary: binary.to_owned(),
@@ -303,6 +306,12 @@ key = "{own}/node.key"
 
     /// Returns a command that runs the node's binary in the node's network namespace.
     fn program(&self) -> Command {
+        // The allocator reserves its arenas at the start, so a limit that is set later would be exceeded already.
+        if let Some(limit) = self.data_limit {
+            let mut command = Command::new("prlimit");
+            command.arg(format!("--data={limit}")).arg(&self.binary);
+            return command;
+        }
         let here = || std::process::Command::new(&self.binary);
         self.place.as_ref().map_or_else(here, |place| place.command(&self.binary)).into()
     }

@@ -19,7 +19,7 @@ use crate::{
     back_end::bearer,
     build::Connect,
     client::Client,
-    cluster::{Cluster, Listeners, Setup, find_binary},
+    cluster::{Cluster, Listeners, Node, Setup, find_binary},
     eventually,
     http::{Request, Response},
     packet::Connack,
@@ -94,10 +94,15 @@ impl Site {
 
     /// Starts `carillon dev --anonymous` as node 1, with these environment variables.
     pub fn start_dev(environment: &'static [(&'static str, &'static str)]) -> Self {
+        Self::start_dev_with(|node| node.environment = environment)
+    }
+
+    /// Like [`Self::start_dev`], but lets `prepare` change the node before its start.
+    pub fn start_dev_with(prepare: impl FnOnce(&mut Node)) -> Self {
         let cluster = block_on(async { Cluster::prepare_dev(&new_dir()) }).expect("a directory");
         let mut site = Self { cli: Cli::of_dev(cluster.dir(), &cluster.nodes[0].data_dir()), cluster };
         site.call(1);
-        site.cluster.node(1).environment = environment;
+        prepare(site.cluster.node(1));
         site.heal();
         let token = site.node(1).data_dir().join("admin.token");
         eventually("the administrator's token is written", || {
