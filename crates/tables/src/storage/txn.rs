@@ -9,29 +9,29 @@
 mod agreed;
 mod bundles;
 mod opt_outs;
+mod sets;
 mod timers;
 mod unstored;
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, btree_map::Entry},
-    sync::Arc,
-};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, AppReceipt, Feature, Level, PushId, State, TerminalNo, TerminalSet,
-    rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, encode_set},
+    AppId, Feature, Level, PushId, TerminalNo, TerminalSet,
+    rows::{FilterChunk, Head, encode_set},
     settings::ClusterSettings,
 };
 use parking_lot::Mutex;
 use roaring::RoaringBitmap;
 use rocksdb::WriteBatch;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+use xxhash_rust::xxh3::Xxh3;
 
-use self::bundles::Bundles;
 pub(crate) use self::{agreed::Agreed, unstored::Unstored};
+use self::{
+    bundles::Bundles,
+    sets::{Unread, read_block, whole_set},
+};
 use super::{
-    blocks::{BlockSets, Reported, Settled},
+    blocks::BlockSets,
     budget::Budget,
     bundle::StoredPush,
     cache::{
@@ -51,12 +51,6 @@ use super::{
     young::{Young, YoungChanges},
 };
 use crate::effect::Effect;
-
-/// About one in this many changes to the set of a delivery state writes the whole set instead of a merge operand. This
-/// bounds the operands that a read must merge, however often the set changes before a flush. (`settle_unread` cannot
-/// write a whole set, but adds at most one operand for each terminal with its own owed row in the block.) Debug builds
-/// write whole sets more often, so that tests cover both paths.
-const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
 /// For sizing a write batch: the bytes of one row's type, family and lengths. `UNION_ROOM` is the size of a typical
 /// merge operand.
@@ -114,9 +108,6 @@ pub(crate) struct Txn<'a> {
     /// A cursor over the committed owed rows. Opening one costs several times as much as a seek.
     owed_rows: Option<Steps<'a>>,
 }
-
-/// For each block of a push, the terminals that were moved to each state, in order.
-type Unread = BTreeMap<(PushId, u16), Vec<(State, RoaringBitmap)>>;
 
 /// The result of a transaction, ready to be committed.
 pub(crate) struct Outcome {
@@ -346,105 +337,6 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Writes the audience of one block of a new broad push.
-    pub(crate) fn insert_block(
-        &mut self,
-        push: PushId,
-        block: u16,
-        mut audience: RoaringBitmap,
-        mut marked: RoaringBitmap,
-    ) {
-        self.insert_bytes(keys::set(push, block, KIND_AUDIENCE), encode_set(&mut audience));
-        if !marked.is_empty() {
-            self.insert_bytes(keys::set(push, block, KIND_MARKED), encode_set(&mut marked));
-        }
-        self.blocks.get_mut().insert((push, block), Arc::new(BlockSets::new(audience, marked)));
-        self.new_blocks.push((push, block));
-    }
-
-    /// Moves terminals of one block to `state`, and returns those whose state changed.
-    pub(crate) fn settle_block(
-        &mut self,
-        push: PushId,
-        block: u16,
-        terminals: &RoaringBitmap,
-        state: State,
-    ) -> Result<Settled, StoreError> {
-        let blocks = self.blocks.get_mut();
-        let sets = match blocks.entry((push, block)) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            // Take the block out of the cache, so that changing it needs no copy. The commit puts it back.
-            Entry::Vacant(entry) => {
-                let cached = self.cache.lock().take(push, block);
-                let unread = self.unread.get_mut().remove(&(push, block));
-                entry.insert(read_block(self.db, (push, block), cached, unread)?)
-            }
-        };
-        if sets.pending.is_disjoint(terminals) && !State::Sent.may_become(state) {
-            return Ok(Settled::default());
-        }
-        let settled = Arc::make_mut(sets).settle(terminals, state);
-        if !settled.from_pending.is_empty() || !settled.from_sent.is_empty() {
-            let key = keys::set(push, block, state.code());
-            self.add_to_set(key.clone(), &settled.from_pending);
-            self.add_to_set(key, &settled.from_sent);
-        }
-        Ok(settled)
-    }
-
-    /// Returns whether the sets of a block are available without reading the database.
-    pub(crate) fn has_in_memory(&self, push: PushId, block: u16) -> bool {
-        self.has_read(push, block) || self.cache.lock().contains(push, block)
-    }
-
-    /// Returns whether this transaction has already read or created the sets of a block.
-    pub(crate) fn has_read(&self, push: PushId, block: u16) -> bool {
-        self.blocks.borrow().contains_key(&(push, block))
-    }
-
-    /// Like [`Self::settle_block`], without reading the block. The terminals must be known to be pending, and the
-    /// transaction must not have read the block.
-    pub(crate) fn settle_unread(
-        &mut self,
-        push: PushId,
-        block: u16,
-        terminals: &RoaringBitmap,
-        state: State,
-    ) {
-        debug_assert!(!self.has_read(push, block), "the block was read, and its sets would miss this change");
-        self.add_to_set(keys::set(push, block, state.code()), terminals);
-        self.unread.get_mut().entry((push, block)).or_default().push((state, terminals.clone()));
-    }
-
-    /// Records an application receipt for terminals of one block.
-    pub(crate) fn report_block(
-        &mut self,
-        push: PushId,
-        block: u16,
-        terminals: &RoaringBitmap,
-        what: AppReceipt,
-    ) -> Result<Reported, StoreError> {
-        let known = self.block(push, block)?;
-        let is_new = !(terminals & &known.audience).is_subset(known.reported(what));
-        drop(known);
-        let Some(sets) = self.blocks.get_mut().get_mut(&(push, block)) else {
-            return Ok(Reported::default());
-        };
-        if !is_new {
-            return Ok(Reported { known: sets.audience.intersection_len(terminals), ..Reported::default() });
-        }
-        let reported = Arc::make_mut(sets).report(terminals, what);
-        self.add_to_set(keys::set(push, block, what.code()), &reported.gained);
-        Ok(reported)
-    }
-
-    fn add_to_set(&mut self, key: Key, gained: &RoaringBitmap) {
-        match self.work.changes.touch(key, false) {
-            Change::Union { gained: before, .. } => *before |= gained,
-            change => *change = Change::Union { gained: gained.clone(), earlier: RoaringBitmap::new() },
-        }
-    }
-
     /// Records terminals for the app's receipt stream. Must be called whenever terminals move to a new state.
     pub(crate) fn note(&mut self, app: AppId, push: PushId, kind: u8, gained: TerminalSet) {
         self.noted.gained(app, push, kind, gained);
@@ -608,39 +500,6 @@ fn room_for((key, change): &(&Key, &Change)) -> usize {
         _ => 0,
     };
     BATCH_ROW_ROOM + key.len() + value
-}
-
-/// Returns a block as the transaction sees it: the committed sets, from the cache or the database, plus the changes
-/// that were made without reading them.
-fn read_block(
-    db: &Db,
-    (push, block): (PushId, u16),
-    cached: Option<Arc<BlockSets>>,
-    unread: Option<Vec<(State, RoaringBitmap)>>,
-) -> Result<Arc<BlockSets>, StoreError> {
-    let mut sets = match cached {
-        Some(sets) => sets,
-        None => Arc::new(BlockSets::load(db.set_rows(push, block)?)?),
-    };
-    for (state, terminals) in unread.into_iter().flatten() {
-        Arc::make_mut(&mut sets).settle(&terminals, state);
-    }
-    Ok(sets)
-}
-
-/// Returns the whole set under `key`, to be written instead of a merge operand, if a hash of the key and the log index
-/// selects it and it is a delivery state's set in `blocks`. Both ways store the same set, and the choice does not
-/// affect the digest.
-fn whole_set(
-    blocks: &RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
-    key: &[u8],
-    index: u64,
-) -> Option<RoaringBitmap> {
-    if !xxh3_64_with_seed(key, index).is_multiple_of(WHOLE_SET_OF) {
-        return None;
-    }
-    let (push, block, kind) = keys::set_of(key)?;
-    blocks.borrow().get(&(push, block))?.stored(kind)
 }
 
 impl Read for Txn<'_> {
