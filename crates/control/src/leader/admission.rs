@@ -116,8 +116,8 @@ fn check_owner(
     if is_recorded && before == after && (before.is_some() || login.registration == Registration::Keep) {
         return admit(cx, &admission);
     }
-    // Without login steps, the login is by client certificate. No user could take the id, so it needs no recorded
-    // owner.
+    // Without login steps, this login is by client certificate. No user can then claim the terminal's id, so
+    // its owner need not be recorded.
     if login.registration == Registration::Keep && cx.tables.logins().steps.is_empty() {
         return admit(cx, &admission);
     }
@@ -142,7 +142,8 @@ fn check_owner(
 pub(super) fn committed(cx: &mut Context, admission: &Admission, result: &Answer) {
     let reason = match result {
         Ok(Applied::Registered { .. } | Applied::Done) => return admit(cx, admission),
-        // Signing out the previous user has also revoked this login's issue time, so use the one that apply returned.
+        // Signing out the previous user revoked the terminal's credentials, including this login's. Admit the
+        // login with the later issue time that apply returned.
         Ok(Applied::SignedIn { issued_at, .. })
             if cx.tables.is_only_signed_out(admission.app, &admission.terminal, admission.issued_at) =>
         {
@@ -173,7 +174,6 @@ fn ended_by_registration(tables: &Tables, app: AppId, id: &TerminalId) -> Option
     tables.terminal_no(app, id).filter(|no| !no.is_registered() && tables.has(Feature::LiveRegistration))
 }
 
-/// Returns a terminal's tags and alias, or `None` if it is not registered.
 fn attributes(tables: &Tables, app: AppId, id: &TerminalId) -> Option<Attributes> {
     let record = tables.terminal_by_id(app, id).filter(|record| record.no.is_registered())?;
     Some(Attributes { tags: record.tags, alias: record.alias })

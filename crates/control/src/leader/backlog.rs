@@ -14,16 +14,15 @@ use super::{
     settle::Settling,
 };
 
-/// The oldest item that waits for a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Oldest {
     /// The item became due at this log time.
     DueAt(u64),
-    /// The tables do not record when the item became due. The number distinguishes it from the next oldest item.
+    /// The tables do not record when the item became due. The number identifies the item, so that a change
+    /// shows progress.
     Undated(u64),
 }
 
-/// Returns the oldest item that is due for `task`, or `None` if there is none.
 pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen: &Seen) -> Option<Oldest> {
     let tables = &cx.tables;
     let push = |push: &PushId| Oldest::Undated(push.0);
@@ -93,7 +92,6 @@ fn stream(cx: &Context, feed: Feed) -> Option<Oldest> {
 /// How often the API removes tokens and keys that have expired.
 pub const ACCESS_UPKEEP_EVERY: Duration = Duration::from_secs(30);
 
-/// Measures how far this leader is behind with each periodic task.
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// When the term began, in monotonic time.
@@ -112,8 +110,8 @@ impl Backlog {
     /// Returns each task's name, and how long its oldest item is overdue. An `Undated` item counts as due from the
     /// first call that saw it.
     ///
-    /// A delay grows no faster than time passes. So it does not include an outage, a pause, or the time by which a
-    /// retention was shortened: no leader could have done the work then.
+    /// Time during which no leader could have done the work does not count. For example, after an outage, a
+    /// pause or a shortened retention, the delay starts at 0 even if the item is days old.
     pub(super) fn overdue(
         &mut self,
         cx: &Context,

@@ -48,7 +48,6 @@ use super::{
     withheld::Withheld,
 };
 
-/// Advances a Bind through its steps. Between steps, the Bind waits in the queue.
 pub(super) struct Binder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) queue: &'a mut BindQueue,
@@ -65,27 +64,31 @@ pub(super) struct Binder<'a> {
 impl Binder<'_> {
     pub(super) fn bind(&mut self, link: LinkId, request: u64, bind: Bind, own_rules: Option<Box<OwnRules>>) {
         let Some((edge, _)) = self.roster.edges.on(link) else { return };
-        self.admit(BindRequest { link, edge, request, bind, own_rules, ordered: None });
+        self.admit(BindRequest { link, edge, request, bind, own_rules, close_requested: None });
     }
 
     /// Handles a new Bind, or one that was postponed or queued.
-    pub(super) fn admit(&mut self, asked: BindRequest) {
-        if self.roster.edges.on(asked.link).is_none() {
+    pub(super) fn admit(&mut self, bind_request: BindRequest) {
+        if self.roster.edges.on(bind_request.link).is_none() {
             return;
         }
-        let key = (asked.bind.app, asked.bind.terminal.clone());
-        let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
+        let key = (bind_request.bind.app, bind_request.bind.terminal.clone());
+        let Some(bind_request) = self.postponed.admit(self.cx, self.roster, &key, bind_request) else {
+            return;
+        };
         self.drop_unlinked(&key);
-        if let Some(first) = self.queue.begin_or_queue(&mut self.cx.out, &key, asked) {
+        if let Some(first) = self.queue.begin_or_queue(&mut self.cx.out, &key, bind_request) {
             self.begin(&key, first);
         }
     }
 
-    /// Discards the terminal's waiting Bind if its link has closed. Otherwise the edge's repeated Bind would queue
-    /// behind it, the previous connection's Unbind would be handled first, and no takeover would wait for that
-    /// connection's receipts. If that Unbind has already arrived, the waiting Bind is kept.
+    /// Discards the terminal's waiting Bind if its link has closed and the old connection is still bound.
+    ///
+    /// The edge repeats the Bind on its new link. If the repeat queued behind the original, the old
+    /// connection's Unbind could be handled first. The repeat would then find no binding to take over, and
+    /// would not wait for the old connection's receipts.
     fn drop_unlinked(&mut self, key: &Key) {
-        if self.queue.get(key).is_some_and(|job| self.roster.edges.on(job.asked.link).is_none())
+        if self.queue.get(key).is_some_and(|job| self.roster.edges.on(job.bind_request.link).is_none())
             && !self.queue.is_opening(key)
             && self.roster.bound_as(&self.cx.tables, key.0, &key.1).is_some()
             && let Some(older) = self.queue.finish(key).and_then(|job| job.next)
@@ -97,55 +100,54 @@ impl Binder<'_> {
     /// Handles Binds that were queued as if they arrived now, because they may have to be [postponed](Postponed).
     fn readmit(&mut self, key: &Key, queued: impl IntoIterator<Item = BindRequest>) {
         let has_newer = self.postponed.has(key);
-        for asked in queued {
+        for bind_request in queued {
             match has_newer {
-                true => self.cx.out.refuse(asked.link, asked.request, RefuseReason::Stale),
-                false => self.admit(asked),
+                true => self.cx.out.refuse(bind_request.link, bind_request.request, RefuseReason::Stale),
+                false => self.admit(bind_request),
             }
         }
     }
 
-    fn begin(&mut self, key: &Key, mut asked: BindRequest) {
+    fn begin(&mut self, key: &Key, mut bind_request: BindRequest) {
         let no = self.cx.tables.terminal_no(key.0, &key.1);
         let old = self.roster.binding_of(key.0, &key.1, no).map(|(_, old)| old);
-        if let Some(reason) = self.refusal(&asked, old.is_some()) {
-            return self.cx.out.refuse(asked.link, asked.request, reason);
+        if let Some(reason) = self.refusal(&bind_request, old.is_some()) {
+            return self.cx.out.refuse(bind_request.link, bind_request.request, reason);
         }
-        if self.awaits_end(&asked, no) {
+        if self.awaits_end(&bind_request, no) {
             let order = old.and_then(|old| Some((old.epoch, self.roster.edges.link(old.edge)?)));
-            if let Some(old) = old.filter(|_| order.is_some() && order != asked.ordered) {
-                asked.ordered = order;
+            if let Some(old) = old.filter(|_| order.is_some() && order != bind_request.close_requested) {
+                bind_request.close_requested = order;
                 self.take_over(key.0, &key.1, old);
             }
-            return self.postponed.insert(&mut self.cx.out, key, asked);
+            return self.postponed.insert(&mut self.cx.out, key, bind_request);
         }
         let awaited = match old {
             Some(old) => self.take_over(key.0, &key.1, old).then_some(old),
-            None => self.take_over_unreported(key, asked.edge),
+            None => self.take_over_unreported(key, bind_request.edge),
         };
-        match self.queue.begin(self.cx.now, key, asked, awaited) {
+        match self.queue.begin(self.cx.now, key, bind_request, awaited) {
             true => self.open(key, no),
             false => self.advance(key),
         }
     }
 
     /// Returns whether a Bind must be [postponed](Postponed) until the end of the terminal's last connection is logged.
-    fn awaits_end(&self, asked: &BindRequest, no: Option<TerminalNo>) -> bool {
-        let (Some(no), Some(own)) = (no, self.roster.edges.get(asked.edge)) else { return false };
-        let will_held_at = self.cx.tables.will_held_at(no, &holder(asked, own.incarnation));
+    fn awaits_end(&self, bind_request: &BindRequest, no: Option<TerminalNo>) -> bool {
+        let (Some(no), Some(own)) = (no, self.roster.edges.get(bind_request.edge)) else { return false };
+        let will_held_at = self.cx.tables.will_held_at(no, &holder(bind_request, own.incarnation));
         let edge = will_held_at.and_then(|node| self.roster.edges.get(node));
         edge.is_some_and(|edge| edge.will_report_ends(self.cx.now))
-            || (self.roster.is_bound(no) && !self.shares.held_exclusively(self.cx, no).is_empty())
+            || (self.roster.is_bound(no) && !self.shares.unrecorded_qos_2_pushes(self.cx, no).is_empty())
             || self.shares.may_begin_exchange(self.cx, self.roster, no)
     }
 
-    /// Returns the reason to refuse the connection, if any. A Bind that has waited is checked again before it is bound.
-    /// `has_place` means that the connection replaces another of the same terminal, and so needs no room in the app's
-    /// connection quota.
+    /// Returns the reason to refuse the connection, if any. A Bind that has waited is checked again before it
+    /// is bound. A takeover is exempt from the app's connection quota.
     fn refusal(
         &self,
-        BindRequest { bind, ordered, .. }: &BindRequest,
-        has_place: bool,
+        BindRequest { bind, close_requested, .. }: &BindRequest,
+        is_takeover: bool,
     ) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
         if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
@@ -156,7 +158,7 @@ impl Binder<'_> {
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
             return Some(RefuseReason::Unavailable);
         }
-        (!has_place && ordered.is_none() && self.quotas.is_full(self.roster.presence(), bind.app))
+        (!is_takeover && close_requested.is_none() && self.quotas.is_full(self.roster.presence(), bind.app))
             .then_some(RefuseReason::Quota)
     }
 
@@ -172,19 +174,23 @@ impl Binder<'_> {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
     }
 
-    /// Takes over a previous connection that has no binding but is still open in the event stream, because its edge has
-    /// not resumed since a leader change, or its end is not committed. The old connection's events must precede the new
-    /// one's. Returns the binding whose end the Bind must wait for, if any.
+    /// Takes over a previous connection that has no binding here, but no disconnect event in the tables
+    /// either. That happens if its edge has not resumed since a leader change, or its end is not committed
+    /// yet.
+    ///
+    /// Returns the binding whose end the Bind must wait for, if any, so that the old connection's events
+    /// precede the new one's.
     fn take_over_unreported(&mut self, (app, terminal): &Key, by: NodeId) -> Option<Binding> {
         let open = self.cx.tables.open_connection(*app, terminal).filter(|open| open.edge != by)?;
         let edge = self.roster.edges.get(open.edge).filter(|edge| edge.incarnation == open.incarnation)?;
         let old = Binding { app: *app, edge: open.edge, epoch: open.epoch, live: false };
-        (!edge.told || self.take_over(*app, terminal, old)).then_some(old)
+        (!edge.has_reported || self.take_over(*app, terminal, old)).then_some(old)
     }
 
-    /// Asks a resuming edge to close each connection whose session is being opened for a newer connection. These
-    /// requests must precede `Resumed`: apply ignores a QoS 2 `Begin` from a replaced connection, but the edge would
-    /// still write the push when it receives `Committed`.
+    /// Asks a resuming edge to close each connection whose session is being opened for a newer connection.
+    ///
+    /// Must be called before `Resumed` is sent. Otherwise the old connection could begin a QoS 2 delivery:
+    /// apply would ignore its `Begin`, but the edge would still write the push on receiving `Committed`.
     pub(super) fn close_replaced(&mut self, edge: NodeId) {
         if !self.cx.tables.has(Feature::OrderedSessionEnd) {
             return;
@@ -208,11 +214,10 @@ impl Binder<'_> {
 
     /// Restarts a Bind and the one queued behind it, because they may have to be [postponed](Postponed).
     fn start_over(&mut self, key: &Key) {
-        let queued = self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]);
+        let queued = self.queue.finish(key).into_iter().flat_map(|job| [Some(job.bind_request), job.next]);
         self.readmit(key, queued.flatten());
     }
 
-    /// Moves a Bind to its next step, unless it is still waiting.
     pub(super) fn advance(&mut self, key: &Key) {
         if self.queue.get(key).is_some_and(|job| job.stage == Stage::Interrupted) {
             self.start_over(key);
@@ -229,17 +234,17 @@ impl Binder<'_> {
         }
     }
 
-    /// Opens the session of a Bind whose wait for the edges has ended. `no` is the terminal's number.
+    /// Opens the session of a Bind whose wait for the edges has ended.
     fn open(&mut self, key: &Key, no: Option<TerminalNo>) {
         let Some(job) = self.queue.get(key) else { return };
-        let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
+        let Some((_, edge)) = self.roster.edges.on(job.bind_request.link) else {
             // The link has closed. On its next link, the edge repeats the Bind or reports the connection's end.
             let next = self.queue.finish(key).and_then(|job| job.next);
             return self.readmit(key, next);
         };
         let incarnation = edge.incarnation;
         // In `Stage::Admitted`, `begin` has just called `awaits_end`.
-        if job.stage != Stage::Admitted && self.awaits_end(&job.asked, no) {
+        if job.stage != Stage::Admitted && self.awaits_end(&job.bind_request, no) {
             return self.start_over(key);
         }
         let old = self.roster.binding_of(key.0, &key.1, no);
@@ -257,7 +262,7 @@ impl Binder<'_> {
         // A session may exist although these tables lack it: the previous connection's SUBSCRIBE may be creating one,
         // and if this leader's lease has ended, a newer leader may have created one.
         let may_have_session = self.roster.edges.may_have_successor(self.cx.now)
-            || is_newer_than_log(&self.cx.tables, &job.asked.bind)
+            || is_newer_than_log(&self.cx.tables, &job.bind_request.bind)
             || self.lanes.is_changing(key)
             || no.and_then(|no| self.cx.tables.session(no)).is_some();
         let Some(open) = session_change(&self.cx.tables, job, incarnation, may_have_session) else {
@@ -329,9 +334,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Returns whether `OpenSession` must be proposed again, because a registration, deletion or sign-out has since
-    /// removed the terminal number or the session that it returned. The hint of that change may have arrived before
-    /// this result, and found no binding to close.
+    /// Returns whether `OpenSession` must be proposed again, because the terminal number or session in its
+    /// result no longer exists. A registration, deletion or sign-out may have removed them. The hint of that
+    /// change does not close this connection if it arrives before the connection is bound.
     fn must_reopen(&self, key: &Key, no: TerminalNo, session: Option<SessionId>) -> bool {
         let tables = &self.cx.tables;
         let has_lost_number = tables.terminal_no(key.0, &key.1) != Some(no);
@@ -342,24 +347,25 @@ impl Binder<'_> {
             |id: SessionId| tables.session(no).is_none_or(|it| it.session != id || it.is_remnant());
         // A connection that will not be bound must not leave a new session behind.
         let may_be_bound = |job: &Job| {
-            self.roster.edges.on(job.asked.link).is_some() && self.refusal(&job.asked, true).is_none()
+            self.roster.edges.on(job.bind_request.link).is_some()
+                && self.refusal(&job.bind_request, true).is_none()
         };
         (has_lost_number || session.is_some_and(has_ended)) && self.queue.get(key).is_some_and(may_be_bound)
     }
 
     fn open_again(&mut self, key: &Key) {
-        let resumes = self.queue.get(key).is_some_and(|job| !job.asked.bind.clean_start);
+        let resumes = self.queue.get(key).is_some_and(|job| !job.bind_request.bind.clean_start);
         match self.cx.tables.terminal_no(key.0, &key.1) {
-            // Deferred work is still settling the terminal's pushes. Until then a retry would achieve nothing, and
-            // would count against the limit on session writes.
+            // Apply is still settling the terminal's earlier pushes in steps. Until it has finished, a retry
+            // would achieve nothing, and would count against `SESSION_WRITES_MAX`.
             Some(no) if resumes && self.cx.tables.is_cut_off(no) => self.queue.wait_while_cut_off(key, no),
             no => self.open(key, no),
         }
     }
 
     fn refuse(&mut self, key: &Key, reason: RefuseReason) {
-        let Some(Job { asked, next, .. }) = self.queue.finish(key) else { return };
-        self.cx.out.refuse(asked.link, asked.request, reason);
+        let Some(Job { bind_request, next, .. }) = self.queue.finish(key) else { return };
+        self.cx.out.refuse(bind_request.link, bind_request.request, reason);
         self.readmit(key, next);
     }
 
@@ -367,7 +373,7 @@ impl Binder<'_> {
     /// the terminal's number, which may be a temporary one.
     fn finish(&mut self, key: &Key, numbered: Option<TerminalNo>, opened: Opened) {
         let Some(job) = self.queue.finish(key) else { return };
-        let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
+        let Some((_, edge)) = self.roster.edges.on(job.bind_request.link) else {
             return self.readmit(key, job.next);
         };
         let in_parts = edge.supports(Feature::SubscriptionQuotas);
@@ -381,16 +387,18 @@ impl Binder<'_> {
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
         let refusal = match job.stage {
             Stage::Admitted => None,
-            _ => self.refusal(&job.asked, old.is_some()),
+            _ => self.refusal(&job.bind_request, old.is_some()),
         };
         // An older edge needs all subscriptions in one frame. If they do not fit, the terminal can resume its session
         // at an upgraded edge.
         let too_long = (!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable);
         match refusal.or(too_long) {
-            Some(reason) => refuse_bind(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
+            Some(reason) => {
+                refuse_bind(&mut self.cx.out, &job.bind_request, edge.incarnation, &opened, reason)
+            }
             None => {
                 let bound = self.replace_binding(&job, old, numbered, opened);
-                answer(&mut self.cx.out, &job.asked, bound, in_parts, leftovers);
+                answer(&mut self.cx.out, &job.bind_request, bound, in_parts, leftovers);
             }
         }
         self.readmit(key, job.next);
@@ -415,7 +423,7 @@ impl Binder<'_> {
         numbered: Option<TerminalNo>,
         opened: Opened,
     ) -> Bound {
-        let Bind { app, ref terminal, .. } = job.asked.bind;
+        let Bind { app, ref terminal, .. } = job.bind_request.bind;
         if let Some((who, old)) = old.as_ref().filter(|(_, old)| Some(old.epoch) != job.taken_over) {
             if let Who::Numbered(no) = who {
                 self.unreported().of_replaced(*no, Some(*old), true);
@@ -424,11 +432,11 @@ impl Binder<'_> {
             self.take_over(app, terminal, *old);
             self.roster.note_replaced(old.edge, app, terminal);
         }
-        self.roster.end_replaced(job.asked.edge, app, terminal);
+        self.roster.end_replaced(job.bind_request.edge, app, terminal);
         if let Some((_, old)) = &old {
             self.roster.note_departure(terminal, *old);
         }
-        self.roster.reconnects.connected(job.asked.edge, app, terminal);
+        self.roster.reconnects.connected(job.bind_request.edge, app, terminal);
         if let Some(no) = numbered.filter(|_| old.is_none() && !job.has_timed_out) {
             let mut flight = InFlightPushes::new(self.roster, self.handed, self.shares);
             declined::forget_handed(self.cx, &mut flight, (app, no), &opened.outbound);
@@ -444,16 +452,16 @@ impl Binder<'_> {
         {
             self.shares.member_rebound(self.cx, temporary, false);
         }
-        // This is needed even without a session, because the client's next session gets the same temporary number as
-        // its last.
+        // Reset the share memberships even if this connection has no session: if it creates one later, the
+        // client gets the same temporary number as before.
         if let Some(no) = numbered {
             self.shares.member_rebound(self.cx, no, opened.present);
         }
         let outbound = no.map_or_else(Vec::new, |no| self.resume_deliveries(no, opened.outbound));
-        self.roster.bind(who, Binding { app, edge: job.asked.edge, epoch, live: false });
+        self.roster.bind(who, Binding { app, edge: job.bind_request.edge, epoch, live: false });
         if let Some(no) = no {
             if job.overlaps {
-                self.roster.note_overlaps(self.cx.now, job.asked.edge, &TerminalSet::one(no));
+                self.roster.note_overlaps(self.cx.now, job.bind_request.edge, &TerminalSet::one(no));
             }
             self.dispatch.bound(no, self.cx.tables.applied().last_push);
             self.shares.refresh_member(self.cx, self.roster, self.handed, no);
@@ -483,7 +491,8 @@ impl Binder<'_> {
             }
             let is_begun = *stage == OutboundStage::Begun;
             let is_own = self.shares.claim(self.cx, self.handed, *target, *push, no, is_begun);
-            // `Begin` was committed after the push had gone to another member: the exchange ends without PUBLISH.
+            // Another member of the share has the push or has acknowledged it. End this QoS 2 exchange
+            // without resending the PUBLISH.
             if is_begun && (!is_own || self.cx.tables.state_of(*push, *target) == Some(State::Delivered)) {
                 *stage = OutboundStage::Received;
             }
@@ -493,9 +502,10 @@ impl Binder<'_> {
     }
 }
 
-/// Returns whether the credential was issued after the last applied entry, so that its user may have signed in under a
-/// newer leader. The Bind then needs a commit, which proves that there is no such leader, and so that the tables hold
-/// no pushes of the previous user.
+/// Returns whether the credential was issued after the last applied entry.
+///
+/// Such a Bind needs a commit, which succeeds only if this node still leads. Otherwise a new user may have
+/// signed in under a newer leader, and these outdated tables would give that user the previous user's pushes.
 fn is_newer_than_log(tables: &Tables, bind: &Bind) -> bool {
     bind.credential_issued_at > tables.true_ms(tables.applied().at_ms) / 1_000
 }
@@ -508,14 +518,15 @@ fn session_change(
     life: Incarnation,
     may_have_session: bool,
 ) -> Option<CommandBody> {
-    let Bind { clean_start, session_expiry_s: expiry_s, ref will, .. } = job.asked.bind;
+    let Bind { clean_start, session_expiry_s: expiry_s, ref will, .. } = job.bind_request.bind;
     if expiry_s == 0 && will.is_none() && !may_have_session {
         return None;
     }
     let will = will.clone();
     let unacknowledged = job.unacknowledged.clone();
-    let open = OpenSession { holder: holder(&job.asked, life), clean_start, expiry_s, will, unacknowledged };
-    Some(match job.asked.own_rules.clone() {
+    let open =
+        OpenSession { holder: holder(&job.bind_request, life), clean_start, expiry_s, will, unacknowledged };
+    Some(match job.bind_request.own_rules.clone() {
         Some(own_rules) if tables.has(Feature::WillRules) => {
             CommandBody::OpenSessionWithRules(open, own_rules)
         }
@@ -532,28 +543,28 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
 /// Refuses a connection. If its session was already opened, detaches it as if the connection had ended at once.
 fn refuse_bind(
     out: &mut Output,
-    asked: &BindRequest,
+    bind_request: &BindRequest,
     life: Incarnation,
     opened: &Opened,
     reason: RefuseReason,
 ) {
     if opened.session.is_some() {
         let body = CommandBody::DetachSession {
-            holder: holder(asked, life),
+            holder: holder(bind_request, life),
             expiry_s: opened.expiry_s,
             will: WillFate::Discard,
             unacknowledged: None,
         };
         out.propose(Command::own(body), Waiting::Nothing);
     }
-    out.refuse(asked.link, asked.request, reason);
+    out.refuse(bind_request.link, bind_request.request, reason);
 }
 
 /// Replies to a successful Bind. If `in_parts`, subscriptions beyond `SUBSCRIPTIONS_PER_PART_MAX` are sent in separate
 /// frames first. With `leftovers`, the reply is [`SessionReplyBody::Rebound`].
 fn answer(
     out: &mut Output,
-    asked: &BindRequest,
+    bind_request: &BindRequest,
     mut bound: Bound,
     in_parts: bool,
     leftovers: Option<Leftovers>,
@@ -561,21 +572,20 @@ fn answer(
     let subscriptions = &mut bound.subscriptions;
     while in_parts && subscriptions.len() > SUBSCRIPTIONS_PER_PART_MAX {
         let part = subscriptions.split_off(subscriptions.len() - SUBSCRIPTIONS_PER_PART_MAX);
-        out.reply(asked.link, asked.request, SessionReplyBody::Subscriptions(part));
+        out.reply(bind_request.link, bind_request.request, SessionReplyBody::Subscriptions(part));
     }
     let reply = match leftovers {
         Some(leftovers) => SessionReplyBody::Rebound(bound, leftovers),
         None => SessionReplyBody::Bound(bound),
     };
-    out.reply(asked.link, asked.request, reply);
+    out.reply(bind_request.link, bind_request.request, reply);
 }
 
-fn holder(asked: &BindRequest, incarnation: Incarnation) -> Holder {
-    let Bind { app, ref terminal, bind_no, .. } = asked.bind;
-    Holder { app, terminal: terminal.clone(), edge: asked.edge, incarnation, bind_no }
+fn holder(bind_request: &BindRequest, incarnation: Incarnation) -> Holder {
+    let Bind { app, ref terminal, bind_no, .. } = bind_request.bind;
+    Holder { app, terminal: terminal.clone(), edge: bind_request.edge, incarnation, bind_no }
 }
 
-/// The session that a Bind resumed or created.
 #[derive(Debug, Default)]
 struct Opened {
     session: Option<SessionId>,

@@ -1,8 +1,7 @@
 //! Tracks the Binds (CONNECT requests from edges) in progress, and what each one waits for.
 //!
-//! A terminal has one Bind in progress, and at most one waiting behind it. A newer Bind replaces the waiting one, which
-//! is refused as stale. When the loss of an edge ends many waits at once, the Binds continue at 64 per turn of the
-//! actor.
+//! A terminal has one Bind in progress, and at most one waiting behind it. A newer Bind replaces the waiting
+//! one, which is refused as stale.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,10 +27,8 @@ const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
 /// responds to no heartbeat during a turn.
 const ADVANCED_TOGETHER_MAX: usize = 64;
 
-/// The terminal that a Bind is for.
 pub(super) type Key = (AppId, TerminalId);
 
-/// A Bind request, with the link and request id for its reply.
 #[derive(Debug)]
 pub(super) struct BindRequest {
     pub(super) link: LinkId,
@@ -41,7 +38,7 @@ pub(super) struct BindRequest {
     /// The ACL rules that the login has added, if the will is subject to ACL rules.
     pub(super) own_rules: Option<Box<OwnRules>>,
     /// The binding that this Bind asked an edge to close before it was postponed, and the link used for that.
-    pub(super) ordered: Option<(Epoch, LinkId)>,
+    pub(super) close_requested: Option<(Epoch, LinkId)>,
 }
 
 impl BindRequest {
@@ -53,8 +50,7 @@ impl BindRequest {
 /// The Bind in progress for one terminal. Other modules only read it until it is finished.
 #[derive(Debug)]
 pub(super) struct Job {
-    pub(super) asked: BindRequest,
-    /// The Bind queued behind this one.
+    pub(super) bind_request: BindRequest,
     pub(super) next: Option<BindRequest>,
     pub(super) stage: Stage,
     /// The deliveries that the old connection had written and the terminal had not acknowledged.
@@ -64,14 +60,13 @@ pub(super) struct Job {
     /// Whether the wait timed out while this Bind's own edge may still send receipts of the terminal's previous
     /// connection.
     pub(super) overlaps: bool,
-    /// Whether a wait for any edge has timed out.
     pub(super) has_timed_out: bool,
     /// The number of the last [loss command](super::losses) that must be applied before this Bind continues. `None`
     /// until the Bind has had to wait for one.
     pub(super) loss: Option<LossNo>,
     /// The subscriptions of a large session that have been read so far.
     listing: Option<Box<Listing>>,
-    /// Whether deferred work may just have settled the terminal's pushes, so that `OpenSession` must be proposed again.
+    /// Set when the wait in `BindQueue::cut_off` ends, so that `OpenSession` is proposed again.
     is_freed: bool,
     deadline_ms: u64,
 }
@@ -86,8 +81,8 @@ pub(super) enum Stage {
     Interrupted,
     /// Each of these edges' receipts must be applied up to this sequence number.
     AwaitingReceipts(Vec<(NodeId, u64)>),
-    /// OpenSession is being committed. The previous binding is kept here, because a temporary number may be freed with
-    /// the old session, and then cannot be used to find that binding.
+    /// `OpenSession` is being committed. Holds the previous binding, which a lookup might no longer find: its
+    /// temporary number may be freed with the old session.
     Opening(Option<(Who, Epoch)>),
 }
 
@@ -120,7 +115,7 @@ pub(super) struct BindQueue {
     /// The Binds that wait for an edge to close a binding, by that binding's epoch.
     taking_over: BTreeMap<Epoch, Key>,
     /// The Binds whose wait may have ended. An entry may be a duplicate, or name a finished Bind.
-    going_on: VecDeque<Key>,
+    ready: VecDeque<Key>,
     /// The Binds whose sessions cannot be resumed until deferred work has settled their terminals' pushes.
     cut_off: BTreeMap<TerminalNo, Key>,
     /// The Binds that wait for loss commands to be applied, by the number of the last command that each needs.
@@ -128,7 +123,7 @@ pub(super) struct BindQueue {
     /// The progress of each edge, from its `Hello` until its incarnation ends.
     receipts: BTreeMap<NodeId, Progress>,
     /// The monotonic time until which takeovers do not time out, because session requests were recently held back.
-    sessions_wait_until_ms: u64,
+    takeovers_extended_until_ms: u64,
     epoch_counter: u64,
 }
 
@@ -142,20 +137,19 @@ impl BindQueue {
         self.jobs.get(key).is_some_and(|job| matches!(job.stage, Stage::Opening(_)))
     }
 
-    /// Returns the Binds whose sessions are being committed.
     pub(super) fn all_opening(&self) -> impl Iterator<Item = (&Key, &Job)> {
         self.jobs.iter().filter(|(_, job)| matches!(job.stage, Stage::Opening(_)))
     }
 
-    /// Returns the Bind if it may begin; otherwise it waits behind the one under way.
+    /// Returns the Bind if its terminal has none in progress, and otherwise queues it.
     pub(super) fn begin_or_queue(
         &mut self,
         out: &mut Output,
         key: &Key,
-        asked: BindRequest,
+        bind_request: BindRequest,
     ) -> Option<BindRequest> {
-        let Some(job) = self.jobs.get_mut(key) else { return Some(asked) };
-        if let Some(displaced) = job.next.replace(asked) {
+        let Some(job) = self.jobs.get_mut(key) else { return Some(bind_request) };
+        if let Some(displaced) = job.next.replace(bind_request) {
             out.refuse(displaced.link, displaced.request, RefuseReason::Stale);
         }
         None
@@ -163,8 +157,14 @@ impl BindQueue {
 
     /// Starts a Bind, and returns whether it can continue at once. `old` is the terminal's previous binding, if the
     /// Bind must wait for an edge to close it.
-    pub(super) fn begin(&mut self, now: Now, key: &Key, asked: BindRequest, old: Option<Binding>) -> bool {
-        let (edge, seq) = asked.own_receipts();
+    pub(super) fn begin(
+        &mut self,
+        now: Now,
+        key: &Key,
+        bind_request: BindRequest,
+        old: Option<Binding>,
+    ) -> bool {
+        let (edge, seq) = bind_request.own_receipts();
         let stage = match old {
             Some(old) => {
                 self.taking_over.insert(old.epoch, key.clone());
@@ -178,7 +178,7 @@ impl BindQueue {
         let is_admitted = stage == Stage::Admitted;
         let deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS;
         let job = Job {
-            asked,
+            bind_request,
             next: None,
             stage,
             unacknowledged: None,
@@ -214,10 +214,10 @@ impl BindQueue {
         let key = self.taking_over.remove(&epoch)?;
         let job =
             self.jobs.get_mut(&key).filter(|job| job.stage == Stage::TakingOver { from: edge, epoch })?;
-        job.stage = Stage::AwaitingReceipts(vec![(edge, receipts_seq), job.asked.own_receipts()]);
+        job.stage = Stage::AwaitingReceipts(vec![(edge, receipts_seq), job.bind_request.own_receipts()]);
         job.unacknowledged = unacknowledged;
         job.taken_over = Some(epoch);
-        // A late answer still leaves time for the receipts.
+        // Leave time for the receipts even if `Unbound` arrived just before the deadline.
         job.deadline_ms = job.deadline_ms.max(now.mono_ms + TAKEOVER_WAIT_MS / 2);
         Some(key)
     }
@@ -236,7 +236,6 @@ impl BindQueue {
         true
     }
 
-    /// Moves a Bind to [`Stage::Opening`].
     pub(super) fn opening(&mut self, key: &Key, bound: Option<(Who, Epoch)>) {
         if let Some(job) = self.jobs.get_mut(key) {
             job.stage = Stage::Opening(bound);
@@ -246,12 +245,11 @@ impl BindQueue {
     /// Stores the [`Listing`] of a Bind, and queues the Bind for another turn unless the listing is complete.
     pub(super) fn continue_listing(&mut self, key: &Key, listing: Box<Listing>) {
         if let Some(job) = self.jobs.get_mut(key) {
-            self.going_on.extend((!listing.is_complete()).then(|| key.clone()));
+            self.ready.extend((!listing.is_complete()).then(|| key.clone()));
             job.listing = Some(listing);
         }
     }
 
-    /// Takes the listing of a Bind if its completeness equals `is_complete`.
     pub(super) fn take_listing(&mut self, key: &Key, is_complete: bool) -> Option<Box<Listing>> {
         self.jobs.get_mut(key)?.listing.take_if(|listing| listing.is_complete() == is_complete)
     }
@@ -268,7 +266,7 @@ impl BindQueue {
 
     pub(super) fn losses_applied(&mut self, upto: LossNo) {
         let later = self.after_losses.split_off(&(upto + 1));
-        self.going_on.extend(std::mem::replace(&mut self.after_losses, later).into_values().flatten());
+        self.ready.extend(std::mem::replace(&mut self.after_losses, later).into_values().flatten());
     }
 
     /// Makes a Bind wait while deferred work settles its terminal's pushes. [`Self::continue_cut_off`] ends the wait.
@@ -285,7 +283,7 @@ impl BindQueue {
         for key in keys {
             if let Some(job) = self.jobs.get_mut(&key) {
                 job.is_freed = true;
-                self.going_on.push_back(key);
+                self.ready.push_back(key);
             }
         }
     }
@@ -312,18 +310,18 @@ impl BindQueue {
 
     /// Takes one turn's batch of the Binds whose wait may have ended.
     pub(super) fn next_turn(&mut self) -> Vec<Key> {
-        let some = self.going_on.len().min(ADVANCED_TOGETHER_MAX);
-        self.going_on.drain(..some).collect()
+        let some = self.ready.len().min(ADVANCED_TOGETHER_MAX);
+        self.ready.drain(..some).collect()
     }
 
     pub(super) fn wants_turn(&self) -> bool {
-        !self.going_on.is_empty()
+        !self.ready.is_empty()
     }
 
     /// Records that session requests are being held back because too many session writes are uncommitted. This extends
     /// the waits of takeovers.
-    pub(super) fn sessions_wait(&mut self, now: Now) {
-        self.sessions_wait_until_ms = now.mono_ms + TAKEOVER_WAIT_MS;
+    pub(super) fn extend_takeovers(&mut self, now: Now) {
+        self.takeovers_extended_until_ms = now.mono_ms + TAKEOVER_WAIT_MS;
     }
 
     /// Ends the waits that have timed out. At worst, the terminal then receives its in-flight window twice.
@@ -332,14 +330,14 @@ impl BindQueue {
             if job.deadline_ms > now.mono_ms {
                 continue;
             }
-            let own = job.asked.edge;
+            let own = job.bind_request.edge;
             let lacks = |&(edge, seq): &(NodeId, u64)| {
                 edge == own && self.receipts.get(&own).is_some_and(|it| it.applied < seq)
             };
             job.overlaps = match &job.stage {
                 Stage::TakingOver { from, .. }
                     if now.mono_ms < job.deadline_ms + TAKEOVER_DRAIN_MAX_MS - TAKEOVER_WAIT_MS
-                        && (now.mono_ms < self.sessions_wait_until_ms
+                        && (now.mono_ms < self.takeovers_extended_until_ms
                             || self.receipts.get(from).is_some_and(|edge| edge.publishes.is_busy(now))) =>
                 {
                     continue;
@@ -353,11 +351,9 @@ impl BindQueue {
             };
             job.stage = Stage::AwaitingReceipts(Vec::new());
             job.has_timed_out = true;
-            self.going_on.push_back(key.clone());
+            self.ready.push_back(key.clone());
         }
     }
-
-    // ------------------------------------------------------------ edges
 
     pub(super) fn edge_greeted(&mut self, node: NodeId) {
         self.receipts.entry(node).or_default();
@@ -388,7 +384,7 @@ impl BindQueue {
         let Some(receipts) = self.receipts.get_mut(&node) else { return };
         receipts.applied = receipts.applied.max(upto);
         let later = receipts.awaited.split_off(&(receipts.applied + 1));
-        self.going_on.extend(std::mem::replace(&mut receipts.awaited, later).into_values().flatten());
+        self.ready.extend(std::mem::replace(&mut receipts.awaited, later).into_values().flatten());
     }
 
     /// Ends all waits for an edge that has lost its link.
@@ -404,7 +400,7 @@ impl BindQueue {
                 }
                 _ => continue,
             }
-            self.going_on.push_back(key.clone());
+            self.ready.push_back(key.clone());
         }
         if let Some(receipts) = self.receipts.get_mut(&lost) {
             receipts.awaited.clear();

@@ -1,7 +1,7 @@
 //! Assigns each bridge to an edge. A bridge stays on its edge for as long as that edge accepts terminals.
 //!
-//! Bridges are placed or moved only when every edge is live or declared dead. An MQTT 3.1.1 bridge is placed only on an
-//! edge of level 8.
+//! Bridges are placed or moved only when every edge is live or declared dead. An MQTT 3.1.1 bridge needs an
+//! edge of level 8 or higher.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,7 @@ const LOG_EVERY_MS: u64 = 10_000;
 pub(super) struct Bridges {
     places: BTreeMap<TerminalId, (NodeId, Option<BridgeState>)>,
     /// The placement that was sent last, and the links that have received it.
-    told: (Vec<(Placed, BridgeSetup)>, BTreeSet<LinkId>),
-    /// The latest report of each bridge.
+    last_sent: (Vec<(Placed, BridgeSetup)>, BTreeSet<LinkId>),
     reports: BTreeMap<TerminalId, BridgeReport>,
     /// For each bridge and kind of loss: the count in the last warning, and the log time of that warning.
     logged: BTreeMap<TerminalId, BTreeMap<Loss, (u64, u64)>>,
@@ -41,7 +40,6 @@ impl Bridges {
         }
     }
 
-    /// Returns each placed bridge with its edge, state and latest report.
     pub(super) fn states(&self) -> Vec<BridgePlace> {
         let place = |(terminal, (edge, state)): (&TerminalId, &(NodeId, Option<BridgeState>))| BridgePlace {
             terminal: terminal.clone(),
@@ -106,8 +104,8 @@ impl Bridges {
     pub(super) fn tick(&mut self, cx: &mut Context, edges: &Edges) {
         let Some(bridges) = cx.tables.bridges() else { return };
         self.refresh(cx, edges, &bridges);
-        // During a pause, no bridge is assigned an edge. Edges of every version then stop it, and it keeps its
-        // sessions.
+        // While outbound traffic is paused, no bridge is assigned to an edge. Edges of every version stop an
+        // unassigned bridge, and the bridge keeps its sessions.
         let is_paused = cx.tables.is_outbound_paused();
         // A silent edge may still be running a bridge until it is declared dead.
         if !is_paused && !edges.all_live() {
@@ -134,8 +132,8 @@ impl Bridges {
             placed.push(((bridge, edge), setup));
         }
         let links = edges.welcome_links().map(|(link, _)| link).collect();
-        let (before, known) = std::mem::replace(&mut self.told, (placed, links));
-        let placed = &self.told.0;
+        let (before, known) = std::mem::replace(&mut self.last_sent, (placed, links));
+        let placed = &self.last_sent.0;
         for (link, _) in edges.welcome_links().filter(|(link, _)| *placed != before || !known.contains(link))
         {
             cx.out.control(link, LeaderControl::BridgesWithSetup(placed.clone()));

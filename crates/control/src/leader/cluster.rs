@@ -27,15 +27,13 @@ pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() a
 pub(super) struct Cluster {
     /// The level and the setting `publish-ttl`, as last read from the tables.
     agreed: (Level, u64),
-    /// The settings, as last read from the tables.
     settings: Arc<SharedSettings>,
-    /// What edges serve for ACME, if the cluster has ever used it.
+    /// The public certificate and ACME challenges for edges to serve, if the cluster has ever used ACME.
     public_tls: Option<PublicTls>,
     /// The monotonic time at which a quorum last confirmed this leader.
     confirmed_ms: Option<u64>,
     /// The redirect addresses that were last sent to each edge.
     peers: BTreeMap<NodeId, Vec<(ListenerKind, String)>>,
-    /// The counters from each edge's last heartbeat.
     stats: BTreeMap<NodeId, Stats>,
     /// The cluster's totals, as of the last tick.
     sum: Stats,
@@ -83,8 +81,8 @@ impl Cluster {
         if level != self.agreed.0 {
             edges.iter().for_each(|(node, _)| self.tell_level(cx, edges, quotas, node));
         }
-        // Compare pointers, not values: if a change was reverted, an edge that linked in between has the reverted
-        // settings.
+        // Compare pointers, not values. If the settings went from A to B and back to A, an edge that linked
+        // in between still has B.
         let before = std::mem::replace(&mut self.settings, cx.tables.shared_settings());
         if !Arc::ptr_eq(&before, &self.settings) {
             for (link, _) in edges.welcome_links() {
@@ -131,7 +129,7 @@ impl Cluster {
         let all: Vec<(NodeId, _, Vec<_>)> = edges
             .iter()
             .filter(|(_, edge)| takes_terminals(edge))
-            .map(|(node, edge)| (node, first(edge), edge.reached()))
+            .map(|(node, edge)| (node, first(edge), edge.redirect_listeners()))
             .collect();
         for (node, edge) in edges.iter() {
             let Some(link) = edge.live_link() else { continue };
@@ -141,9 +139,9 @@ impl Cluster {
                 true => others.flat_map(|(.., listeners)| listeners.iter().cloned()).collect(),
                 false => others.map(|(_, first, _)| first.clone()).collect(),
             };
-            let told = self.peers.entry(node).or_default();
-            if *told != peers {
-                told.clone_from(&peers);
+            let last_sent = self.peers.entry(node).or_default();
+            if *last_sent != peers {
+                last_sent.clone_from(&peers);
                 let frame = match knows_kinds {
                     true => LeaderControl::PeerListeners(peers),
                     false => LeaderControl::Peers(peers.into_iter().map(|(_, address)| address).collect()),

@@ -1,12 +1,13 @@
 //! Applies collapse keys, with which a push replaces older pushes that have not been sent yet.
 //!
-//! Only the leader knows which terminals have an older push in flight. It therefore decides for which terminals that
-//! push is replaced at once, and for which the edge must be asked first. The tables record the remaining work and the
-//! open requests, so periodic tasks can find both again.
+//! For terminals that have the older push in flight, the leader first asks the edge whether it was written.
+//! For all others, apply replaces it at once. The tables record the unfinished work, so periodic tasks can
+//! continue it.
 //!
-//! A terminal that is still pulling its backlog counts as having the push in flight, because its pulls continue while
-//! the command is being committed. A terminal that connects during that time waits at the first push that may be
-//! replaced. It thus waits only for proposals made earlier, never for later ones.
+//! A terminal that is still pulling its backlog counts as having the push in flight, because its pulls
+//! continue while the command is being committed. A terminal that connects during that time waits at the
+//! first push that may be replaced. Later commands count it as pulling, so a stream of collapses cannot keep
+//! it waiting.
 
 use cluster_proto::{PushId, TerminalSet};
 use raft_store::{Command, CommandBody, ProposeError};
@@ -32,9 +33,9 @@ pub(super) fn begin(cx: &mut Context, flight: &InFlightPushes<'_>, withheld: &mu
     propose(cx, flight, withheld, by, &[]);
 }
 
-/// Starts the collapses that the tables list as unfinished, because a hint or proposal of this or an earlier leader was
-/// lost. Reads the oldest `limit` of them, and skips the pushes after `dispatched`, whose collapses dispatch starts.
-/// Returns whether to read more at once.
+/// Starts the collapses that the tables list as unfinished, in case a hint or proposal was lost. Reads the
+/// oldest `limit`, and returns whether to read more at once. Pushes after `dispatched` are skipped, because
+/// dispatching them starts their collapse.
 pub(super) fn begin_marked(
     cx: &mut Context,
     flight: &InFlightPushes<'_>,

@@ -1,7 +1,7 @@
-//! Keeps the tables' set of connected terminals up to date, from level 9 on.
+//! Keeps the connected set in the tables up to date. The set exists from level 9 on.
 //!
-//! A terminal gets its first page of pending pushes, and so its first push, only once it is in that set. One command is
-//! under way at a time, and contains the changes since the previous one, so a storm of connects costs few log entries.
+//! A terminal gets no push until it is in the set. Only one command is in progress at a time, with all
+//! changes since the previous one, so a storm of connects costs few log entries.
 
 use cluster_proto::{Feature, TerminalNo, TerminalSet, rows::ConnectedRow};
 use raft_store::{Command, CommandBody};
@@ -9,7 +9,7 @@ use tables::Tables;
 
 use super::{
     context::Context,
-    output::{Recording, Waiting},
+    output::{ConnectedChange, Waiting},
 };
 
 /// The most rows in which one command adds terminals, and the most in which it removes some. Apply rewrites each row.
@@ -24,13 +24,14 @@ pub(super) struct Connected {
     recorded: TerminalSet,
     to_add: TerminalSet,
     to_remove: TerminalSet,
-    /// The terminals that may already be live although they are not in the tables' set yet: they were connected when
-    /// the cluster was raised to level 9, or an edge reported them in its resume. `None` until the first command after
-    /// that raise; until then, all of `to_add` counts as such.
+    /// The terminals that may be live without being in the connected set: those that were connected when the
+    /// cluster was raised to level 9, and those that an edge reported in its resume. `None` until the first
+    /// command after the raise, in which case `to_add` is used instead.
     served_early: Option<TerminalSet>,
     /// The terminals that earlier leaders have recorded, and that may be at an edge which has not resumed.
     unreported: TerminalSet,
-    /// Whether a terminal that one edge reports may have moved to another under an earlier leader.
+    /// Whether `may_be_replaced` was set when this term began. If so, a terminal that one edge reports may
+    /// have a newer connection at another edge.
     may_have_moved: bool,
     /// The `may_be_replaced` flag in the tables: whether an edge may still report a connection that was replaced on
     /// another edge. `None` if the last command failed, so that the flag is unknown.
@@ -99,8 +100,9 @@ impl Connected {
         }
     }
 
-    /// Removes a terminal from `unreported`, and returns whether it was there. If so, it may be at an edge that has not
-    /// resumed, and the caller must log that connection as lost. Unless `is_bound`, it also leaves the tables' set.
+    /// Returns whether a terminal may be connected to an edge that has not resumed, and removes it from
+    /// `unreported`. If so, the caller must log that connection as lost. Unless `is_bound`, the terminal then
+    /// also leaves the connected set.
     pub(super) fn take_one_unreported(&mut self, no: TerminalNo, is_bound: bool) -> bool {
         let is_unreported = self.unreported.remove(no);
         if is_unreported && !is_bound {
@@ -121,7 +123,6 @@ impl Connected {
         !self.unreported.is_empty()
     }
 
-    /// Returns whether [`Self::propose`] may have anything to do.
     pub(super) fn is_due(&self, tables: &Tables) -> bool {
         let has_changes = !self.to_add.is_empty() || !self.to_remove.is_empty();
         (has_changes || self.may_be_replaced != Some(false))
@@ -130,8 +131,8 @@ impl Connected {
     }
 
     /// Proposes the next batch of changes to the tables' set, if there are any. Terminals are removed only if
-    /// `may_remove`, which means that every push written to an ended connection is logged. Those in `staying` are not
-    /// removed yet.
+    /// `may_remove`, and if they are not in `staying`. The caller sets `may_remove` once every push written
+    /// to an ended connection is logged.
     pub(super) fn propose(
         &mut self,
         cx: &mut Context,
@@ -160,14 +161,14 @@ impl Connected {
         };
         cx.out.propose(
             Command::own(body),
-            Waiting::Connected(Box::new(Recording { added, removed, may_be_replaced })),
+            Waiting::Connected(Box::new(ConnectedChange { added, removed, may_be_replaced })),
         );
     }
 
     /// Handles the result of a `RecordConnected`, and returns the terminals that it has added to the set. The changes
     /// of a failed command are queued again.
-    pub(super) fn answered(&mut self, recording: Recording, is_applied: bool) -> TerminalSet {
-        let Recording { added, removed, may_be_replaced } = recording;
+    pub(super) fn answered(&mut self, recording: ConnectedChange, is_applied: bool) -> TerminalSet {
+        let ConnectedChange { added, removed, may_be_replaced } = recording;
         self.may_be_replaced = is_applied.then_some(may_be_replaced);
         (self.waits, self.has_failed) = (!is_applied, !is_applied);
         if is_applied {

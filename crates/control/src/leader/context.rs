@@ -20,11 +20,9 @@ pub struct Settings {
     pub receipts_retention_ms: u64,
     /// The most bytes of deltas that are kept for one app.
     pub receipts_bytes_max: u64,
-    /// How long the leader waits for edges.
     pub timeouts: Timeouts,
 }
 
-/// The leader's term, and its settings.
 #[derive(Debug)]
 pub(super) struct Term {
     pub(super) leader: NodeId,
@@ -35,7 +33,6 @@ pub(super) struct Term {
     pub(super) settings: Settings,
 }
 
-/// The state that the leader's state machines share. It contains none of them, and makes no decisions.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) now: Now,
@@ -45,7 +42,7 @@ pub(super) struct Context {
     pub(super) timings: Timings,
     /// A restore or recovery has paused delivery: no terminal is sent anything, and none becomes live.
     pub(super) is_delivery_paused: bool,
-    /// This leader cannot read the keys for some wakes, and may hand leadership to a node that can.
+    /// This leader cannot read the keys of some push services, and may yield to a node that can.
     pub(super) yields_for_keys: bool,
     live_settings: Live<Settings>,
 }
@@ -73,7 +70,6 @@ impl Context {
         }
     }
 
-    /// Updates the settings to those that the tables hold now.
     pub(super) fn read_settings(&mut self) {
         self.term.settings = self.live_settings.get();
     }

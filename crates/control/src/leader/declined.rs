@@ -1,8 +1,9 @@
 //! Drops the pushes that a terminal has opted out of since their release.
 //!
-//! Such declined pushes are found when the terminal pulls or fetches them, so an opt-out does not have to read any
-//! pending pushes. Those that are in flight are withdrawn from the edge, and dropped unless it has written them. An
-//! edge without a link writes nothing, and gets the withdrawal when it resumes.
+//! These are called declined pushes. They are found when the terminal pulls or fetches them, so an opt-out
+//! does not have to read any pending pushes. A declined push in flight is withdrawn from the edge, and
+//! dropped unless the edge has written it. An edge without a link writes nothing, and gets the withdrawal
+//! when it resumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,9 +96,11 @@ pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbou
     });
 }
 
-/// Stops counting as in flight the pushes that a reconnecting terminal has opted out of, among its first page of
-/// pending pushes. The tables record which of them its earlier connections wrote. Must be called before the terminal is
-/// bound, because a pull cannot tell which connection was handed a push.
+/// Stops counting a reconnecting terminal's declined pushes as in flight, so that a push that was only queued
+/// for an earlier connection is dropped rather than counted as sent. The tables record which pushes were
+/// written. Only the first page of pending pushes is checked.
+///
+/// Must be called before the terminal is bound, because `Handed` does not say which connection got a push.
 pub(super) fn forget_handed(
     cx: &Context,
     flight: &mut InFlightPushes<'_>,
@@ -181,7 +184,8 @@ impl Declined {
         let mut work = STEP_WORK;
         search.advance(&cx.tables, handed, &mut work);
         while work > 0 {
-            // From the end of each queue, because withdrawing its head lets the edge write the next push.
+            // Withdraw from the back of each queue first. Withdrawing its head would let the edge write the
+            // next push.
             let Some(((_, push), terminals)) = search.found.pop_last() else { return };
             work = work.saturating_sub(PUSH_WORK + terminals.len());
             for (node, targets) in roster.split(&terminals) {
@@ -226,7 +230,7 @@ impl Declined {
         }
     }
 
-    /// Forgets the withdrawals that have been answered.
+    /// Forgets the withdrawals of pushes that are no longer in flight.
     pub(super) fn tick(&mut self, handed: &Handed) {
         self.withdrawn.retain(|push, terminals| {
             *terminals = &*terminals & &handed.of(*push);
@@ -248,7 +252,7 @@ impl Declined {
         }
         let mut receipts = Vec::new();
         while let Some((push, terminals)) = self.to_drop.pop_first() {
-            // A drop promises that no connection has written the push.
+            // A dropped push must never have been written, so any that may have been counts as sent.
             let held: TerminalSet = terminals.iter().filter(|no| handed.holds(push, *no)).collect();
             let sent = written_without_record(cx, handed, push, &terminals) | &held;
             let unsent = terminals - &sent;

@@ -4,7 +4,6 @@
 use cluster_proto::{AppId, TerminalId, TerminalNo, link::RefuseReason};
 use tables::{Standing, Tables};
 
-/// A credential that a client has presented, and that has been verified.
 pub(super) struct ProvenCredential<'a> {
     pub(super) app: AppId,
     pub(super) terminal: &'a TerminalId,

@@ -39,7 +39,6 @@ use super::{
 /// The most pushes that a rescan reads from the tables at once.
 const RESCAN_MAX: usize = 1_024;
 
-/// The progress of dispatch.
 #[derive(Debug)]
 pub(super) struct Dispatch {
     last: PushId,
@@ -47,15 +46,16 @@ pub(super) struct Dispatch {
     waits: bool,
     /// The next push is for a terminal that is not recorded as connected yet.
     awaits_record: bool,
-    /// Every hint up to this push has arrived or is lost. A rescan stops here: later pushes would overtake the QoS 0
-    /// messages between them, which are in no table.
+    /// Every hint up to this push has arrived or is lost. A rescan (dispatch from the tables) stops here. QoS
+    /// 0 messages exist only as hints, so rescanning later pushes could overtake them.
     hinted: PushId,
     /// The hints up to this push may list terminals for which the push has since been cancelled, or that have opted
     /// out.
     outdated: PushId,
-    /// The terminals that were bound while hints were still queued, in two sets, each with the last push of those
-    /// hints. The hints may list such a terminal although its old session has ended since. Only the second set grows,
-    /// so that the first can be discarded even under steady load.
+    /// The terminals that were bound while hints were still queued, with the last push of those hints. Such a
+    /// hint may list a terminal whose old session has since ended.
+    ///
+    /// New terminals join the second set, so that the first can be discarded even under steady load.
     bound_early: [(PushId, TerminalSet); 2],
     /// The items that wait for dispatch, each with the push that it must follow, sorted by that push. Bounded by the
     /// commands and requests that edges may have outstanding.
@@ -73,7 +73,7 @@ enum Following {
     Frame(LinkId, Box<Deliver>),
     /// A QoS 0 message of this publisher.
     Relayed(Slot, Box<RelayedMessage>),
-    /// The answer to a message of this publisher.
+    /// The response to a PUBLISH of this publisher.
     Answer(LinkId, Slot, Published),
     /// A push that only best-effort subscribers get.
     BestEffort(Box<AcceptedPush>),
@@ -151,8 +151,8 @@ impl Dispatch {
         self.follow(position, Following::Answer(link, publisher, answer));
     }
 
-    /// Sends a session reply on the deliver stream, right after `push` is dispatched. An edge below level 8 gets it at
-    /// once, on its session stream.
+    /// Sends a session reply on the deliver stream, right after `push` is dispatched. An edge below level 8
+    /// does not read replies there, and gets it at once on its session stream.
     pub(super) fn reply_after(
         &mut self,
         cx: &mut Context,
@@ -185,7 +185,6 @@ impl Dispatch {
     }
 }
 
-/// The state that dispatching a push borrows.
 pub(super) struct Dispatcher<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) state: &'a mut Dispatch,
@@ -270,7 +269,7 @@ impl Dispatcher<'_> {
         self.catch_up();
     }
 
-    /// Dispatches from the tables the pushes whose hints were lost or passed over.
+    /// Dispatches from the tables the pushes whose hints were lost or ignored.
     pub(super) fn catch_up(&mut self) {
         self.rescan_until(self.state.hinted);
     }
@@ -317,7 +316,8 @@ impl Dispatcher<'_> {
     /// Dispatches the next push. If it must wait, all later pushes wait too, which keeps the order.
     fn dispatch(&mut self, push: &AcceptedPush) {
         self.state.awaits_record |= self.flight.roster.connected.holds_back(&self.cx.tables, &push.pending);
-        self.state.waits |= self.state.awaits_record || self.withheld.is_from_any(push.of, &push.pending);
+        self.state.waits |=
+            self.state.awaits_record || self.withheld.withholds_from_any(push.of, &push.pending);
         if self.state.waits {
             return;
         }
@@ -337,9 +337,11 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Returns whether a push has expired by the leader's clock. The command that expires it lists the terminals that
-    /// have it in flight, so no other terminal may get it once that command may have been built. The edges cannot
-    /// ensure this, because their estimate of the leader's clock may lag.
+    /// Returns whether a push has expired by the leader's clock, in which case it must not be sent.
+    ///
+    /// The command that expires it may already be proposed, with a list of the terminals that have it in
+    /// flight. Sending it now would make that list incomplete. An edge's estimate of the clock may lag, so
+    /// this check cannot be left to edges.
     fn has_expired(&self, expires_at_ms: LeaderMs) -> bool {
         expires_at_ms.0 <= self.cx.now.wall_ms
     }
@@ -377,9 +379,9 @@ impl Dispatcher<'_> {
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
     }
 
-    /// Returns the message if it must be sent to this edge along with its push, rather than fetched. Small messages
-    /// always are. So are those without an audience, which are not stored, and those for best-effort subscribers, who
-    /// have no queue that would keep the order during a fetch.
+    /// Returns the message if it must be sent along with its push, rather than fetched by the edge. That
+    /// applies to small messages, and to those without an audience, which are not stored. It also applies if
+    /// the edge has best-effort subscribers, which have no queue to keep the order during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
         let has_best_effort =

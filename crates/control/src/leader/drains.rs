@@ -1,9 +1,9 @@
 //! Moves terminals between edges: off edges that are drained or shutting down, and, in a rebalance, from fuller edges
 //! to emptier ones.
 //!
-//! The operator's drain and rebalance orders are in the tables, and the terminals' locations in the roster. Only the
-//! rate of moving is kept here, and a new leader determines it anew. An edge that refuses CONNECT, or has an excess in
-//! a rebalance, gets `SendAway` every 200 ms, with a number of terminals and weighted addresses.
+//! The operator's orders are in the tables. This module keeps only the rate of moving, which a new leader
+//! determines anew. An edge that refuses CONNECT, or has an excess in a rebalance, gets `SendAway` every 200
+//! ms, with a number of terminals and weighted addresses.
 
 use std::collections::BTreeMap;
 
@@ -29,11 +29,10 @@ const END_AGAIN_AFTER_MS: u64 = 2_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Drains {
-    /// The drain and rebalance orders, as last read from the tables.
     orders: Orders,
     pace: Pace,
     /// The edges that accepted terminals at the last tick.
-    takers: BTreeMap<NodeId, Load>,
+    accepting_edges: BTreeMap<NodeId, Load>,
     /// The unused rate allowance of each drained edge and of the rebalance (`None`), in thousandths of a terminal.
     credits: BTreeMap<Option<NodeId>, u64>,
     rebalance: Option<Rebalance>,
@@ -81,21 +80,20 @@ impl Drains {
         }
     }
 
-    /// Returns the progress of the drains and the rebalance.
     pub(super) fn moves(&mut self, cx: &mut Context, roster: &mut Roster) -> Moves {
         self.follow(cx, &mut roster.edges);
         self.forget_ended(roster);
         let stopping =
             roster.edges.iter().filter(|(_, edge)| edge.intake.stops).map(|(node, _)| (node, None));
         let ordered = self.orders.drains.iter().map(|(node, order)| (*node, Some(*order)));
-        let takers = takers(roster);
+        let accepting_edges = accepting_edges(roster);
         let drain = |(node, order)| {
             let terminals = roster.presence().at(node);
-            let state = self.state(&roster.edges, &takers, node, terminals);
+            let state = self.state(&roster.edges, &accepting_edges, node, terminals);
             let (reconnected, not_reconnected) = roster.reconnects.of(node);
             DrainInfo { node, order, terminals, reconnected, not_reconnected, state }
         };
-        let excess = excess(&roster.edges, &takers).values().sum();
+        let excess = excess(&roster.edges, &accepting_edges).values().sum();
         let rebalance = |order: Order| {
             let begun = self.rebalance.as_ref().filter(|it| it.since_ms == order.since_ms);
             RebalanceInfo { order, left: begun.map_or(excess, |it| it.left.values().sum()) }
@@ -117,7 +115,7 @@ impl Drains {
     fn state(
         &self,
         edges: &Edges,
-        takers: &BTreeMap<NodeId, Load>,
+        accepting_edges: &BTreeMap<NodeId, Load>,
         node: NodeId,
         terminals: u64,
     ) -> DrainState {
@@ -129,7 +127,7 @@ impl Drains {
             _ if !edge.intake.refuses => DrainState::Notice,
             _ if terminals == 0 => DrainState::Drained,
             Some((other, _)) => DrainState::Unlinked(other),
-            None if room(takers) == 0 => DrainState::NoRoom,
+            None if room(accepting_edges) == 0 => DrainState::NoRoom,
             None => DrainState::Moving,
         }
     }
@@ -141,9 +139,11 @@ impl Drains {
     }
 
     fn count_arrivals(&mut self, cx: &Context, roster: &Roster) {
-        let before = std::mem::replace(&mut self.takers, takers(roster));
-        let both =
-            self.takers.iter().filter_map(|(node, now)| Some((before.get(node)?.terminals, now.terminals)));
+        let before = std::mem::replace(&mut self.accepting_edges, accepting_edges(roster));
+        let both = self
+            .accepting_edges
+            .iter()
+            .filter_map(|(node, now)| Some((before.get(node)?.terminals, now.terminals)));
         // Count only gains: in a rebalance, the fuller edges lose what the others gain.
         let gained = both.map(|(before, now)| now.saturating_sub(before));
         self.pace.arrived(cx.now.mono_ms, gained.sum());
@@ -153,7 +153,11 @@ impl Drains {
     /// terminals may be moving too.
     fn allowance(&mut self, cx: &Context, edges: &Edges) -> u64 {
         let allowed = self.pace.allowance(cx.now.mono_ms);
-        if edges.all_live() { allowed.min(room(&self.takers).saturating_sub(self.pace.away())) } else { 0 }
+        if edges.all_live() {
+            allowed.min(room(&self.accepting_edges).saturating_sub(self.pace.away()))
+        } else {
+            0
+        }
     }
 
     fn drain(&mut self, cx: &mut Context, edges: &Edges, leaving: &BTreeMap<NodeId, u64>) {
@@ -166,10 +170,10 @@ impl Drains {
             let rate = self.orders.drains.get(node).filter(|_| !stops).map_or(0, |order| order.rate);
             wanted.insert(*node, self.within_rate(Some(*node), rate, *terminals));
         }
-        // Count at least one terminal per destination, so that the CONNECTs that an empty drained edge refuses are also
-        // redirected by load.
-        let coming = leaving.values().sum::<u64>().max(self.takers.len() as u64);
-        let to = destinations(edges, &self.takers, coming, 1);
+        // An empty drained edge still redirects the CONNECTs that it refuses. Count at least one terminal per
+        // destination, so that it gets weights by load for those too.
+        let coming = leaving.values().sum::<u64>().max(self.accepting_edges.len() as u64);
+        let to = destinations(edges, &self.accepting_edges, coming, 1);
         for (node, count) in divide(self.allowance(cx, edges), &wanted) {
             self.send_away(cx, edges, node, count, &to);
         }
@@ -179,17 +183,22 @@ impl Drains {
         if !edges.all_live() {
             return;
         }
-        let begin =
-            || Rebalance { since_ms: order.since_ms, left: excess(edges, &self.takers), end_at_ms: 0 };
+        let begin = || Rebalance {
+            since_ms: order.since_ms,
+            left: excess(edges, &self.accepting_edges),
+            end_at_ms: 0,
+        };
         let mut rebalance = self.rebalance.take().unwrap_or_else(begin);
         // An edge stops shedding once a move would not make the loads more even.
-        let fewest = self.takers.values().filter(|load| load.room() > 0).map(|load| load.terminals).min();
-        let is_fuller =
-            |node: &NodeId| self.takers.get(node).zip(fewest).is_some_and(|(it, n)| it.terminals > n + 1);
+        let fewest =
+            self.accepting_edges.values().filter(|load| load.room() > 0).map(|load| load.terminals).min();
+        let is_fuller = |node: &NodeId| {
+            self.accepting_edges.get(node).zip(fewest).is_some_and(|(it, n)| it.terminals > n + 1)
+        };
         rebalance.left.retain(|node, left| *left > 0 && is_fuller(node));
         let left: u64 = rebalance.left.values().sum();
         let allowed = self.allowance(cx, edges).min(self.within_rate(None, order.rate, left));
-        let mut emptier = self.takers.clone();
+        let mut emptier = self.accepting_edges.clone();
         emptier.retain(|node, _| !rebalance.left.contains_key(node));
         let to = destinations(edges, &emptier, left + self.pace.away(), 0);
         for (node, count) in divide(allowed, &rebalance.left) {
@@ -225,32 +234,43 @@ impl Drains {
     }
 }
 
-fn takers(roster: &Roster) -> BTreeMap<NodeId, Load> {
+fn accepting_edges(roster: &Roster) -> BTreeMap<NodeId, Load> {
     let load = |(node, edge): (NodeId, &Edge)| {
         (node, Load { terminals: roster.presence().at(node), places: edge.intake.places })
     };
     roster.edges.iter().filter(|(_, edge)| edge.takes_terminals()).map(load).collect()
 }
 
-fn room(takers: &BTreeMap<NodeId, Load>) -> u64 {
-    takers.values().map(|load| load.room()).fold(0, u64::saturating_add)
+fn room(accepting_edges: &BTreeMap<NodeId, Load>) -> u64 {
+    accepting_edges.values().map(|load| load.room()).fold(0, u64::saturating_add)
 }
 
 /// Returns the excess of each edge whose level supports `SendAway`.
-fn excess(edges: &Edges, takers: &BTreeMap<NodeId, Load>) -> BTreeMap<NodeId, u64> {
-    let loads: Vec<_> = takers.values().copied().collect();
+fn excess(edges: &Edges, accepting_edges: &BTreeMap<NodeId, Load>) -> BTreeMap<NodeId, u64> {
+    let loads: Vec<_> = accepting_edges.values().copied().collect();
     let can_be_asked = |node| edges.get(node).is_some_and(|edge| edge.supports(Feature::Drains));
-    takers.keys().copied().zip(pace::excess(&loads)).filter(|(node, _)| can_be_asked(*node)).collect()
+    accepting_edges
+        .keys()
+        .copied()
+        .zip(pace::excess(&loads))
+        .filter(|(node, _)| can_be_asked(*node))
+        .collect()
 }
 
 /// Returns the listeners of edges with room, weighted by their share of the `coming` terminals. A `least` weight above
 /// 0 keeps the fullest edge in the list, for terminals that need a kind of listener that only it has.
-fn destinations(edges: &Edges, takers: &BTreeMap<NodeId, Load>, coming: u64, least: u64) -> Vec<Destination> {
-    let loads: Vec<_> = takers.values().copied().collect();
+fn destinations(
+    edges: &Edges,
+    accepting_edges: &BTreeMap<NodeId, Load>,
+    coming: u64,
+    least: u64,
+) -> Vec<Destination> {
+    let loads: Vec<_> = accepting_edges.values().copied().collect();
     let mut all = Vec::new();
-    for ((node, load), share) in takers.iter().zip(pace::shares(&loads, coming)) {
+    for ((node, load), share) in accepting_edges.iter().zip(pace::shares(&loads, coming)) {
         let weight = u32::try_from((share * 100).max(least.min(load.room()))).unwrap_or(u32::MAX);
-        let listeners = edges.get(*node).filter(|_| weight > 0).map(Edge::reached).unwrap_or_default();
+        let listeners =
+            edges.get(*node).filter(|_| weight > 0).map(Edge::redirect_listeners).unwrap_or_default();
         all.extend(listeners.into_iter().map(|(kind, address)| Destination { kind, address, weight }));
     }
     all

@@ -1,8 +1,8 @@
-//! Drops a push for terminals that it would otherwise still be owed to: a QoS 0 push for those that are offline, and a
-//! share's QoS 2 message whose holder has lost its session (as sent, if its edge had written it).
+//! Proposes the drops that the leader decides on. For example, a QoS 0 push is dropped for offline terminals,
+//! and a share's QoS 2 push is settled when the session of the member that has it ends.
 //!
-//! From the decision until its commit the push is [withheld](Withheld) from them, so that nobody receives what the
-//! status calls dropped. A drop that fails is retried.
+//! Until the commit the push is [withheld](Withheld) from those terminals, so that none receives a push that
+//! its status calls dropped. A failed drop is retried.
 
 use cluster_proto::{DropReason, NodeId, Outcome, link::Receipt};
 
@@ -16,9 +16,9 @@ pub(super) fn propose(cx: &mut Context, withheld: &mut Withheld, drops: Vec<Rece
     cx.out.settle(drops.clone(), Waiting::Dropped(drops));
 }
 
-/// Filters the `OFFLINE` drops in an edge's receipts, and withholds the pushes of those that remain. An edge drops the
-/// QoS 0 pushes that were queued for a closed connection, but a terminal that has reconnected since is not offline, and
-/// may have the push on its new connection.
+/// Removes the terminals that may have reconnected from the `OFFLINE` drops in an edge's receipts, and
+/// withholds the pushes from the rest. An edge reports this drop for the QoS 0 pushes queued for a closed
+/// connection, but the terminal's new connection may have received them.
 pub(super) fn screen(
     cx: &Context,
     roster: &Roster,
@@ -32,7 +32,7 @@ pub(super) fn screen(
         }
         // The terminal may have reconnected to an edge that has not resumed. Once all edges have, a periodic task drops
         // such pushes.
-        if item.push <= cx.term.inherited && !roster.edges.all_told() {
+        if item.push <= cx.term.inherited && !roster.edges.all_have_reported() {
             return false;
         }
         item.terminals =

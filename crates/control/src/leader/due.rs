@@ -1,5 +1,4 @@
-//! Builds the commands of the periodic tasks that expire and purge items in the tables. Each function returns
-//! the command of one task, if anything is due.
+//! Builds the commands of the periodic tasks that expire and purge items in the tables.
 
 use cluster_proto::{
     Feature, PushId,
@@ -17,7 +16,6 @@ use super::{
     roster::Roster, turns::Turns,
 };
 
-/// How far a receipt or event stream may exceed its limits on age and size.
 pub(super) struct Slack {
     pub(super) ms: u64,
     pub(super) bytes: u64,
@@ -35,8 +33,8 @@ const EDGES_WAIT_MAX_MS: u64 = 60_000;
 /// Above this audience size, each row of a push is a large set, and counts as `ROWS_PER_LARGE_SET` rows.
 const LARGE_SETS_FROM: u64 = 1_024;
 const ROWS_PER_LARGE_SET: u64 = 4;
-/// How many rows of a step are charged for each row read to resolve a late audience (one that is selected at release,
-/// not at commit). The late audiences of a step then read about as many rows as one log entry may.
+/// Each row that is read to resolve a late audience counts as this many of a step's `ROWS_PER_STEP_MAX` rows.
+/// This limits a step to about `STEP_ROWS` such reads.
 const WEIGHT_OF_RESOLVING: u64 = ROWS_PER_STEP_MAX / STEP_ROWS as u64;
 
 /// Returns the log time before which items are due.
@@ -72,7 +70,8 @@ pub(super) fn expire_costly(
     expire(cx, flight, PeriodicTask::ExpireCostly, vec![push]).map(|(body, waiting)| (push, body, waiting))
 }
 
-/// Returns [`rows_of_resolving`] if expiring the push must first finish its release at a local time, and otherwise 0.
+/// Returns the cost of finding the last wave of a push, if its expiry must release that wave first. That
+/// happens only for a push scheduled at a local time; otherwise the cost is 0.
 fn rows_of_last_release(cx: &Context, push: PushId) -> Option<u64> {
     if cx.tables.expiry_releases(push, cx.now.wall_ms) { rows_of_resolving(cx, push) } else { Some(0) }
 }
@@ -163,8 +162,8 @@ pub(super) fn purge_publishes(cx: &Context, limit: u32) -> Option<CommandBody> {
     Some(CommandBody::PurgePublishes { settled_before_ms, limit })
 }
 
-/// Returns a command that purges no push, but frees the temporary numbers that waited for pushes already purged. One
-/// purge frees at most `limit` numbers, so it may have left some.
+/// Returns a command that purges no push, but frees temporary numbers. A number can be reused only after the
+/// pushes that may refer to it are purged, and one purge frees at most `limit` numbers.
 pub(super) fn free_numbers(cx: &Context, limit: u32) -> Option<CommandBody> {
     cx.tables.numbers_due().map(|_| CommandBody::PurgePushes { settled_before_ms: 0, limit })
 }

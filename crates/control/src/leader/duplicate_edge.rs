@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The shortest interval between two warnings about a second process that keeps retrying.
-const TOLD_EVERY_MS: u64 = 60_000;
+const WARN_EVERY_MS: u64 = 60_000;
 
 /// An edge process that has sent `Hello`.
 #[derive(Debug)]
@@ -32,12 +32,10 @@ pub(super) struct Process {
     pub(super) version: Option<String>,
 }
 
-/// The second process with an edge's node id, if there is one.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateEdge {
     held: Option<Process>,
-    /// The monotonic time of the last warning.
-    told_ms: Option<u64>,
+    warned_ms: Option<u64>,
 }
 
 impl DuplicateEdge {
@@ -74,8 +72,8 @@ impl DuplicateEdge {
         let Process { link, caller, hello, .. } = self.held.take()?;
         let node = hello.edge;
         let first = place(first, addresses);
-        if self.told_ms.is_none_or(|told_ms| cx.now.mono_ms >= told_ms + TOLD_EVERY_MS) {
-            self.told_ms = Some(cx.now.mono_ms);
+        if self.warned_ms.is_none_or(|warned_ms| cx.now.mono_ms >= warned_ms + WARN_EVERY_MS) {
+            self.warned_ms = Some(cx.now.mono_ms);
             let second = place(caller, &hello.addresses);
             tracing::warn!(edge = %node, first, second, "two processes use this node id; the second one is refused");
         }

@@ -1,4 +1,4 @@
-//! Tells the leader's parts that an edge has come or gone.
+//! Updates the leader's state machines when an edge links, loses its link or is declared dead.
 
 use cluster_proto::{Incarnation, NodeId};
 use raft_store::CommandBody;
@@ -17,8 +17,8 @@ impl Leader {
         let link = process.link;
         match self.roster.edges.get(node) {
             Some(edge) if edge.incarnation != process.hello.incarnation => self.record_loss(node),
-            // The edge's death is being committed, so pushes handed to it now would be lost without a record. The
-            // response to its next `Hello` tells it that it is dead.
+            // `EdgeEnded` is being committed, so pushes handed to this edge would be lost without a record.
+            // The response to its next `Hello` tells the edge that it was declared dead.
             Some(edge) if edge.is_ending => return self.cx.out.close(link),
             _ => {}
         }
@@ -98,7 +98,7 @@ impl Leader {
         self.relay.tell_who_forwards(&mut self.cx, edges);
         self.cluster.tell_peers(&mut self.cx.out, edges);
         if edges.all_live() {
-            self.shares.set_whole();
+            self.shares.all_edges_reported();
         }
     }
 }

@@ -8,12 +8,12 @@
 //!   └► declared dead, when its lease is over
 //! ```
 //!
-//! A leader whose tick is a second late restarts every edge's silence timer, because it could not have heard them. A
-//! second process with an edge's id is refused, unless it has the same address or the first announced its shutdown.
+//! If a tick comes a second or more after the previous one, this process was stalled and could not hear the
+//! edges. The leader then restarts every edge's silence timer.
 //!
-//! Heartbeats renew an edge's lease only while a quorum confirms the leader. If Raft traffic has not done so for 750
-//! ms, the actor proposes an empty entry. A confirmation lasts longer than an election, because slow responses may come
-//! only once a second.
+//! Heartbeats renew an edge's lease only while a quorum confirms the leader. If Raft traffic has not done so
+//! for 750 ms, the actor proposes an empty entry. A confirmation stays valid for longer than an election
+//! takes, because a slow follower may respond only once a second.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -41,12 +41,11 @@ use super::{
     timeouts::Timeouts,
 };
 
-/// How often edges send heartbeats.
 pub(super) const HEARTBEAT_MS: u64 = 500;
 /// The silence after which a link is closed. The edge, which gets no responses, has abandoned the link by then.
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
 /// A gap this long between ticks means that this process was stalled, and could not receive frames.
-const STOOD_STILL_MS: u64 = 1_000;
+const STALLED_MS: u64 = 1_000;
 /// The longest host name, with a port.
 const ADDRESS_CHARS_MAX: usize = 260;
 
@@ -59,7 +58,7 @@ pub(super) struct Edge {
     listeners: Option<Vec<(ListenerKind, String)>>,
     /// Whether the edge serves each listener, from [`EdgeControl::Served`] on the present link. Empty if it serves all.
     served: Vec<(ListenerKind, bool)>,
-    /// What the edge serves for ACME, as reported on the present link.
+    /// The edge's report about its public (ACME) certificate, from the present link.
     pub(super) public_tls: PublicTlsReport,
     /// The program version that the edge has reported. Older edges report none.
     pub(super) version: Option<String>,
@@ -76,13 +75,14 @@ pub(super) struct Edge {
     /// The monotonic time until which the edge counts as just resumed: one lease after its last resume.
     just_resumed_until_ms: u64,
     /// The sequence number of the last publish that the edge queued before it resumed, from
-    /// [`EdgeControl::LastPublish`] on the present link. An edge below level 9 does not send it.
+    /// [`EdgeControl::LastPublish`] on the present link. `None` for an edge below level 9, which lacks that
+    /// frame.
     last_publish: Option<u64>,
     /// The last link on which the edge has asked for recalls.
     watching: Option<LinkId>,
     phase: Phase,
     /// Whether the edge has reported its terminals to this leader, or has started a new incarnation under it.
-    pub(super) told: bool,
+    pub(super) has_reported: bool,
     /// The leader has declared this incarnation dead, and that is being committed.
     pub(super) is_ending: bool,
     duplicate: DuplicateEdge,
@@ -94,7 +94,6 @@ enum Phase {
     Unlinked,
     /// `EdgeStarted` is being committed.
     Starting,
-    /// The edge is sending its resume.
     Resuming(Resume),
     /// The edge's resume is complete, and names these terminals. The leader [restores](super::resume) them in steps.
     Restoring(TerminalSet),
@@ -133,7 +132,7 @@ impl Edge {
             last_publish: None,
             watching: None,
             phase: Phase::Unlinked,
-            told: false,
+            has_reported: false,
             is_ending: false,
             duplicate: DuplicateEdge::default(),
         }
@@ -187,7 +186,6 @@ impl Edge {
         !self.draining && !self.intake.stops
     }
 
-    /// Returns whether the edge is live, and is neither drained nor stopping.
     pub(super) fn is_in_service(&self) -> bool {
         self.is_live() && self.stays() && !self.intake.is_drained
     }
@@ -198,7 +196,7 @@ impl Edge {
             && (self.served.is_empty() || self.served.iter().any(|(_, is_served)| *is_served))
     }
 
-    /// Returns the edge's addresses, without that for MQTT if its listener is not served.
+    /// Returns the edge's addresses. The MQTT address is empty if the edge does not serve that listener.
     pub(super) fn served_addresses(&self) -> NodeAddresses {
         let mut addresses = self.addresses.clone();
         if let Some((_, false)) = self.served.first() {
@@ -214,7 +212,7 @@ impl Edge {
     }
 
     /// Returns the listeners to which terminals may be redirected. If the edge announces none, TCP is assumed.
-    pub(super) fn reached(&self) -> Vec<(ListenerKind, String)> {
+    pub(super) fn redirect_listeners(&self) -> Vec<(ListenerKind, String)> {
         self.public_listeners().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
     }
 
@@ -224,7 +222,6 @@ impl Edge {
         Some(listeners.map(|(kind, address)| (kind, self.public_tls.public_address(&address))).collect())
     }
 
-    /// Returns the edge's link if the edge is live.
     pub(super) fn live_link(&self) -> Option<LinkId> {
         self.link.filter(|_| self.is_live())
     }
@@ -263,7 +260,7 @@ pub(super) struct Edges {
     ticked_ms: u64,
     pub(super) losses: Losses,
     /// Whether this leader has lost contact with a quorum, in which case edges cannot link to it.
-    cut_off: bool,
+    has_lost_quorum: bool,
     /// The monotonic time until which no other leader can be elected. See [`super::Leader::set_lease`].
     lease_until_ms: u64,
     /// Since when this leader has had a majority, so that edges could link, in monotonic time.
@@ -285,7 +282,7 @@ impl Edges {
             links: BTreeMap::new(),
             ticked_ms: cx.now.mono_ms,
             losses: Losses::default(),
-            cut_off: false,
+            has_lost_quorum: false,
             lease_until_ms: u64::MAX,
             reachable_since_ms: cx.now.mono_ms,
             timeouts,
@@ -339,13 +336,13 @@ impl Edges {
     }
 
     /// Returns whether every edge has reported its terminals to this leader, even if it has lost its link since.
-    pub(super) fn all_told(&self) -> bool {
-        self.edges.values().all(|edge| edge.told)
+    pub(super) fn all_have_reported(&self) -> bool {
+        self.edges.values().all(|edge| edge.has_reported)
     }
 
     /// Returns whether every push that may have been written is either in flight under this leader or logged.
     pub(super) fn are_writes_known(&self) -> bool {
-        self.all_told() && self.losses.are_applied()
+        self.all_have_reported() && self.losses.are_applied()
     }
 
     /// Returns the link and level of each edge that has been sent its `Welcome`.
@@ -361,8 +358,6 @@ impl Edges {
     pub(super) fn close_all(&self, out: &mut Output) {
         self.links.keys().for_each(|link| out.close(*link));
     }
-
-    // ------------------------------------------------------------ linking and resuming
 
     /// Handles a `Hello`, and returns the process if it can be accepted now. If another process with its node id may
     /// still be running, the new one waits as a duplicate.
@@ -401,7 +396,7 @@ impl Edges {
         edge.heard_ms = cx.now.mono_ms;
         (edge.draining, edge.intake) = (false, Intake::OPEN);
         if is_new_incarnation {
-            (edge.phase, edge.told, edge.is_ending) = (Phase::Starting, true, false);
+            (edge.phase, edge.has_reported, edge.is_ending) = (Phase::Starting, true, false);
             let body = CommandBody::EdgeStarted { edge: node, incarnation: hello.incarnation };
             self.losses.propose_after(&mut cx.out, body, Waiting::EdgeStarted(link));
         }
@@ -427,8 +422,8 @@ impl Edges {
 
     /// Sends `Welcome`, after which the edge resumes. Returns the sequence number of its last applied receipts.
     pub(super) fn welcome(&mut self, cx: &mut Context, node: NodeId, link: LinkId) -> Option<u64> {
-        // The edge treats every command reported here as successful. So report only those before the first refusal: the
-        // edge resends the later ones if their results were lost.
+        // The edge treats every command up to these sequence numbers as successful. So each number stops
+        // before the lane's first refusal. The edge resends the later commands if it lacks their results.
         let applied = cx.tables.edge_answered(node);
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
@@ -538,11 +533,9 @@ impl Edges {
     pub(super) fn restored(&mut self, now: Now, node: NodeId) {
         let Some(edge) = self.edges.get_mut(&node) else { return };
         edge.phase = Phase::Live;
-        edge.told = true;
+        edge.has_reported = true;
         edge.just_resumed_until_ms = now.mono_ms + self.timeouts.lease_ms;
     }
-
-    // ------------------------------------------------------------ draining and losing edges
 
     /// Sends `Drained` to each edge whose drained state differs from what `is_drained` returns for it.
     pub(super) fn set_drained(&mut self, out: &mut Output, is_drained: impl Fn(NodeId) -> bool) {
@@ -585,11 +578,11 @@ impl Edges {
     /// Returns the silent links, to be closed. QUIC alone would take much longer to notice that a machine is gone.
     pub(super) fn silent(&mut self, now: Now) -> Vec<(NodeId, LinkId)> {
         let ticked_ms = std::mem::replace(&mut self.ticked_ms, now.mono_ms);
-        let stood_still = now.mono_ms.saturating_sub(ticked_ms) >= STOOD_STILL_MS;
+        let was_stalled = now.mono_ms.saturating_sub(ticked_ms) >= STALLED_MS;
         let mut silent = Vec::new();
         for (node, edge) in &mut self.edges {
             let Some(link) = edge.link else { continue };
-            if stood_still {
+            if was_stalled {
                 edge.heard_ms = now.mono_ms;
             } else if !edge.is_starting() && edge.heard_ms + EDGE_SILENT_MS <= now.mono_ms {
                 silent.push((*node, link));
@@ -598,22 +591,21 @@ impl Edges {
         silent
     }
 
-    /// Returns whether another leader may have been elected.
     pub(super) fn may_have_successor(&self, now: Now) -> bool {
-        self.cut_off || now.mono_ms >= self.lease_until_ms
+        self.has_lost_quorum || now.mono_ms >= self.lease_until_ms
     }
 
     pub(super) fn set_lease(&mut self, until_ms: u64) {
         self.lease_until_ms = until_ms;
     }
 
-    pub(super) fn set_cut_off(&mut self, cut_off: bool) {
-        self.cut_off = cut_off;
+    pub(super) fn set_cut_off(&mut self, has_lost_quorum: bool) {
+        self.has_lost_quorum = has_lost_quorum;
     }
 
     /// Returns the incarnations that have been without a link for too long. The caller proposes their end.
     pub(super) fn find_lost(&mut self, cx: &mut Context) -> Vec<(NodeId, Incarnation)> {
-        if self.cut_off {
+        if self.has_lost_quorum {
             self.reachable_since_ms = cx.now.mono_ms;
             // Edges cannot link now. Once a quorum is back, they get the same grace period as under a new leader.
             for edge in self.edges.values_mut().filter(|edge| edge.link.is_none() && !edge.draining) {
@@ -642,8 +634,8 @@ impl Edges {
     }
 }
 
-/// Proposes a record of an edge's unexpected end, for the health checks. This must precede `EdgeEnded`, because no
-/// later leader would propose it once that is applied.
+/// Proposes a record of an edge's unexpected end, for the health checks. This must precede `EdgeEnded`: once
+/// that is applied, a new leader would not know the edge, and could not record the loss.
 fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
     if edge.stays() && !edge.intake.is_drained && cx.tables.has(Feature::HealthRecords) {
         let address = edge.addresses.api.chars().take(ADDRESS_CHARS_MAX).collect();
@@ -652,7 +644,8 @@ fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
     }
 }
 
-/// Sends the revocations and then the keys. An edge without keys accepts no token, so no revoked token gets in.
+/// Sends the revocations before the keys. An edge accepts no token until it has keys, so it never accepts a
+/// revoked one.
 fn tell_keys(cx: &mut Context, link: LinkId) {
     let revocations = cx.tables.revocations();
     if !revocations.is_empty() {

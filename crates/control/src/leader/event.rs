@@ -27,7 +27,6 @@ pub struct LinkId(pub u64);
 /// The peer that opened a link, as identified by its QUIC connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The link's protocol level.
     pub level: Level,
     /// The peer's address, or `None` if the edge runs in this process.
     pub address: Option<SocketAddr>,
@@ -48,7 +47,6 @@ impl Detour {
     }
 }
 
-/// The result of a proposal.
 pub type Answer = Result<Applied, ProposeError>;
 
 /// The current time on two clocks: a local one for timeouts, and log time for expiry. Neither clock jumps.
@@ -60,22 +58,15 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// An input to the leader.
 #[derive(Debug)]
 pub enum Event {
-    /// An edge sent `Hello` on a new link.
     Opened(LinkId, Caller, Hello),
-    /// A later frame on an edge's control stream.
     Control(LinkId, EdgeControl),
-    /// A frame on an edge's session stream.
     Session(LinkId, SessionRequest),
-    /// A frame on an edge's publish stream.
     Publish(LinkId, Publish),
-    /// A frame on an edge's receipts stream.
     Receipts(LinkId, Receipts),
     /// A QoS 0 message that the link's relay has left to the leader, and its position among the pushes.
     Transient(LinkId, Transient, Order, Detour),
-    /// The link has closed.
     LinkClosed(LinkId),
     /// A push was applied.
     Accepted(Arc<AcceptedPush>),
@@ -85,34 +76,27 @@ pub enum Event {
     Relayed(Box<RelayedMessage>),
     /// Every hint up to this push has arrived or is lost.
     Rescan(PushId),
-    /// A push was cancelled.
     Cancelled(PushId),
-    /// Credentials were revoked.
     Revoked {
-        /// The app that the credentials belong to.
         app: AppId,
         /// The terminal, or `None` for all terminals of the app.
         terminal: Option<TerminalId>,
         /// The latest issue time that is revoked, in seconds since the Unix epoch.
         issued_until: u64,
     },
-    /// Signing keys changed.
     KeysChanged,
     /// Apps or their quotas changed.
     AppsChanged,
     /// Logins or users changed.
     LoginsChanged,
-    /// The attributes of these terminals changed.
     AttributesChanged(Vec<TerminalNo>),
     /// The users of these terminals were signed out.
     SignedOut(Vec<(AppId, TerminalId)>),
     /// These terminals have opted out of some or all pushes.
     OptedOut(TerminalSet),
-    /// New terminals were registered.
     Registered(AppId, Vec<tables::effect::NewlyRegistered>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
-    /// Terminals of an app were deleted.
     Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
     /// Hints about credentials or keys were lost. The leader closes all links, so edges catch up when they resume.
     CredentialsUnknown,
@@ -124,9 +108,7 @@ pub enum Event {
     Applied(Token, Answer),
     /// A quorum confirmed this node as the leader at this monotonic time.
     Confirmed(u64),
-    /// A request from the API.
     Ask(Question),
-    /// The timer, which fires every [`TICK_MS`].
     Tick,
 }
 
@@ -166,7 +148,6 @@ pub enum Question {
     Online(oneshot::Sender<Option<TerminalSet>>),
     /// Closes a terminal's connection, and returns whether there was one.
     Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
-    /// Recalls a push.
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
     /// Cancels these pushes for one terminal.
     LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<Answer>),
@@ -181,7 +162,6 @@ pub enum Question {
     Connected(AppId, oneshot::Sender<u64>),
     /// Returns one page, of at most this size, of an app's clients that are connected but not registered.
     Unregistered(AppId, UnregisteredFrom, usize, oneshot::Sender<Option<UnregisteredPart>>),
-    /// Returns the leader's current workload.
     Load(oneshot::Sender<Load>),
     /// Returns the edges that have not been declared dead.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
@@ -189,24 +169,19 @@ pub enum Question {
     Bridges(oneshot::Sender<Vec<BridgePlace>>),
     /// Returns the edges with best-effort subscribers of this topic, which are not in the tables.
     UnlistedSubscribers(AppId, String, oneshot::Sender<Vec<NodeId>>),
-    /// Returns the progress of the drains and the rebalance.
     Moves(oneshot::Sender<Moves>),
 }
 
 /// An output of the leader, which its caller carries out.
 #[derive(Debug)]
 pub enum Action {
-    /// Send on a control stream.
     Control(LinkId, LeaderControl),
-    /// Send on a session stream.
     Session(LinkId, SessionReply),
-    /// Send on a publish stream.
     Published(LinkId, Published),
-    /// Send on a receipts stream.
     Committed(LinkId, Committed),
-    /// Send on a deliver stream.
     Deliver(LinkId, Deliver),
-    /// Send as [`Deliver::Transient`], or to an older edge on its transient stream; dropped when that is full (QoS 0).
+    /// Send a QoS 0 message as [`Deliver::Transient`], or on the transient stream of an older edge. The
+    /// message is dropped if the queue is full.
     Transient(LinkId, Transient, Order),
     /// Drop this `Detour` once the earlier actions are carried out, which marks its QoS 0 message as relayed.
     EndDetour(Detour),

@@ -21,8 +21,7 @@ impl Leader {
         match frame {
             // `Hello` is handled when the link opens.
             EdgeControl::Hello(_) => {}
-            // The actor (the task that drives `Leader`) handles this frame, because it decides when proposals enter the
-            // log.
+            // The actor handles this frame, because it decides when proposals enter the log.
             EdgeControl::AwaitReceipts(_) => {}
             // The link passes this to `crate::ReportedSettings` instead.
             EdgeControl::Settings(_) => {}
@@ -128,7 +127,7 @@ impl Leader {
             SessionRequestBody::Inbox(_) => cx.out.refuse(link, request, RefuseReason::Unavailable),
         }
         if !self.takes_session_requests() {
-            self.binds.sessions_wait(self.cx.now);
+            self.binds.extend_takeovers(self.cx.now);
         }
     }
 

@@ -1,8 +1,9 @@
 //! Determines which terminals have a push in flight, and withdraws a cancelled or expired push from them.
 //!
-//! Cancelling or expiring a push at once gives it its final state for all terminals that do not have it in flight. For
-//! the others, the leader sends Withdraw to their edges, which report whether they had already written the push to the
-//! socket. If the terminal has left its edge by then, the tables know whether the push may have been written.
+//! A recall or expiry settles the push immediately for all terminals that do not have it in flight. For the
+//! others, the leader sends Withdraw to their edges, which report whether they had already written the push
+//! to the socket. If the terminal has left its edge by then, the tables know whether the push may have been
+//! written.
 
 use cluster_proto::{
     AppId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
@@ -35,11 +36,11 @@ impl<'a> InFlightPushes<'a> {
 
     /// Returns the numbered terminals that are bound to any edge, or `None` until every edge has reported its own.
     pub(super) fn online(&self) -> Option<TerminalSet> {
-        let is_known = self.roster.edges.all_told();
+        let is_known = self.roster.edges.all_have_reported();
         let edges = self.roster.by_edge().values();
         let bound = || edges.fold(TerminalSet::new(), |all, edge| all | &edge.bound);
-        // Exclude shares: a bound client may have given up its temporary number at registration, and a share may have
-        // it now.
+        // Exclude shares. A client that was just registered may still be bound under its former temporary
+        // number, which a share may have taken since.
         is_known.then(|| bound() - self.shares.numbers())
     }
 

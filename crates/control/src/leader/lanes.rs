@@ -39,7 +39,6 @@ use super::{
     withheld::Withheld,
 };
 
-/// The result of a committed subscription change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Changed {
     pub(super) no: TerminalNo,
@@ -340,8 +339,9 @@ fn is_stored(message: &Message) -> bool {
     message.retain && !message.payload.is_empty()
 }
 
-/// Returns whether a message is from a connection that was replaced before its edge had confirmed its end. Such a
-/// message is refused: it was never acknowledged, and would be ordered after those of the next connection.
+/// Returns whether a message is from a connection that was taken over before its edge confirmed closing it.
+/// Such a message is refused, because it would be logged after the new connection's messages. The terminal
+/// has had no acknowledgement for it.
 fn is_superseded(
     cx: &Context,
     roster: &Roster,
@@ -361,7 +361,8 @@ fn is_superseded(
 
 fn may_be_superseded(cx: &Context, roster: &Roster, origin: &Origin) -> bool {
     let from = origin.edge;
-    // An older edge does not wait for the messages of a connection before it reports the end.
+    // An edge below level 8 may report a connection's end before sending its last messages, so its messages
+    // are never refused as superseded.
     let has_any = |edge: &Edge| edge.is_publish_backlog(cx.now, origin.seq) || roster.has_replaced(from);
     roster.edges.get(from).is_some_and(|edge| has_any(edge) && edge.supports(Feature::MessageOrder))
         && cx.tables.has(Feature::MessageOrder)
@@ -383,8 +384,8 @@ pub(super) fn published(
     let Publishing { link, seq, refused, topic, publisher } = publishing;
     delays::announce(cx, (link, seq), result.iter().enumerate());
     await_outcome(cx, &mut dispatch.precedence, publisher, &result);
-    // Match the best-effort filters now, as dispatch does: one that was added just before the PUBLISH may have reached
-    // the leader after it.
+    // Match the best-effort filters at the commit, as dispatch does. A filter that a client added just before
+    // its PUBLISH may have reached the leader after that PUBLISH.
     let best_effort_edges = || topic.iter().flat_map(|(app, topic)| relay.best_effort_edges(*app, topic));
     match (publisher, &result) {
         (Some(publisher), &Ok(Applied::Relayed { position, is_refused })) => {
@@ -393,8 +394,8 @@ pub(super) fn published(
         }
         (Some(publisher), &Ok(Applied::Accepted { push, .. })) => {
             dispatch.precedence.answered(publisher, push);
-            // Once this is answered, the edge may remove a best-effort subscription of the publisher without asking.
-            // So the answer must follow the delivery.
+            // The response must follow the delivery to the publisher's own edge. After the response, that
+            // edge may remove the publisher's best-effort subscription without asking the leader.
             let own = edges.on(link).filter(|(_, edge)| edge.supports(Feature::MessageOrder));
             if own.is_some_and(|(own, _)| best_effort_edges().any(|node| node == own)) {
                 let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
@@ -404,8 +405,9 @@ pub(super) fn published(
         (Some(publisher), _) if topic.is_some() => {
             dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
         }
-        // The disk is full, so the edge relays the QoS 0 message itself when it is answered. The answer must therefore
-        // follow the deliveries of the earlier messages.
+        // The leader refused to log this QoS 0 message, because its disk is nearly full. On receiving
+        // `Unavailable`, the edge relays the message itself. Send that response after the earlier pushes, so
+        // that the message cannot overtake them.
         (Some(publisher), &Ok(Applied::Done))
             if refused == Some(RefuseReason::Quota)
                 && cx.tables.has(Feature::LoggedRefusals)
@@ -445,8 +447,9 @@ pub(super) fn published(
     cx.out.push(Action::Published(link, Published { seq, result }));
 }
 
-/// If the outcome of a proposal is unknown, counts its publishers as having an unanswered push until a later entry is
-/// applied. Until then the proposal may still be committed, and its edge need not send it again.
+/// If the outcome of a proposal is unknown, keeps its push counted as in progress in `precedence` until a
+/// later entry is applied. The push may still be committed, and its publisher's later QoS 0 messages must not
+/// overtake it.
 fn await_outcome(
     cx: &mut Context,
     precedence: &mut Precedence,
@@ -521,9 +524,9 @@ pub(super) fn receipts_committed(
 /// Closes the link of an edge whose numbered command was not applied. Normally the edge then resumes on a new link, and
 /// sends its lanes again.
 ///
-/// Resending cannot repair a gap in the sequence numbers. A link is closed at its first failure, so a gap on an open
-/// link means that the log has lost commands that the edge saw committed, as after `cluster accept-loss`. The edge is
-/// then told to begin a new incarnation.
+/// If apply found a gap in the sequence numbers, the edge is told to begin a new incarnation. A failed
+/// proposal cannot have caused the gap, because it closes the link. So the log must have lost commands that
+/// the edge saw committed and cannot resend, as after `cluster accept-loss`.
 fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
     if matches!(result, Ok(Applied::Gap(_))) {
         let reason = "the cluster has lost commands that it had confirmed to this edge".to_owned();

@@ -25,7 +25,6 @@ const RENEWED_EVERY_MS: u64 = 1_000;
 pub(super) struct Unrecorded {
     connections: Gathered<TerminalNo, Connection>,
     refusals: Refusals<TerminalNo, Refusal>,
-    /// The numbers of connections and refusals in the command that is under way.
     proposed: Option<(usize, usize)>,
     commands_left: u32,
     renew_at_ms: u64,
@@ -74,8 +73,8 @@ impl Unrecorded {
         self.propose(cx);
     }
 
-    /// Handles the result of a command, and proposes the next if it succeeded. The records of a failed command are
-    /// dropped, because the log then has more important work.
+    /// Handles the result of a command, and proposes the next if it succeeded. The records of a failed
+    /// command are dropped: a retry would compete with more important commands.
     pub(super) fn answered(&mut self, cx: &mut Context, result: &Answer) {
         let (connections, refusals) = self.proposed.take().unwrap_or_default();
         if result.is_ok() {

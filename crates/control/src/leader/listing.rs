@@ -1,6 +1,6 @@
 //! Reads the subscriptions of a large session in pages, while its CONNECT waits.
 //!
-//! By then the connection holds the session but has had no CONNACK, so nothing can change the subscriptions.
+//! The subscriptions cannot change meanwhile: the new connection owns the session, but has had no CONNACK.
 
 use cluster_proto::{SessionId, TerminalNo, limits::SUBSCRIPTIONS_PER_PAGE, link::Subscription};
 use tables::Tables;

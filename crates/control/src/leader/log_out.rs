@@ -54,14 +54,16 @@ impl Recaller<'_> {
         if let Some(link) =
             roster.edge_of(no).and_then(|edge| roster.edges.link(edge)).filter(|_| result.is_ok())
         {
-            // From the end of the terminal's queue, because withdrawing its head lets the edge write the next push.
+            // Withdraw from the back of the queue first. Withdrawing its head would let the edge write the
+            // next push.
             let mut held: Vec<_> = pushes.iter().filter_map(|(_, held_as)| *held_as).collect();
             held.sort_by_cached_key(|push| (self.cx.tables.is_urgent(*push), Reverse(*push)));
             for push in held {
                 self.cx.out.deliver(link, Deliver::Withdraw { push, targets: TerminalSet::one(no) });
             }
         }
-        // A retry that finds nothing pending does not show how many pushes an earlier attempt has cancelled.
+        // If a retry cancelled nothing, the first attempt may have been committed. Report the outcome as
+        // unknown, because a count of 0 could be wrong.
         let unknown = unknown.filter(|_| matches!(result, Ok(Applied::Changed { changed: 0, .. })));
         let _ = reply.send(unknown.map_or(result, |why| Err(ProposeError::Unknown(why))));
         pushes.into_iter().map(|(push, _)| push).collect()

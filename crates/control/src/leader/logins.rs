@@ -1,8 +1,8 @@
 //! Sends edges the login configuration, app names, and the changes that take permissions from connected terminals.
 //!
-//! Each version of a user has a serial number, which a change of that user voids. The tables keep the serials that the
-//! last 4,096 changes voided; an edge that is further behind disconnects all users. The login steps have one order for
-//! the whole cluster, because the app is unknown until a step has responded.
+//! Each version of a user's record has a serial number. Changing the record voids (invalidates) that serial,
+//! which ends the logins made with it. The tables keep the serials that the last 4,096 changes voided; an
+//! edge that is further behind disconnects all users.
 
 use std::collections::BTreeMap;
 
@@ -71,8 +71,9 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            // An edge assumes that no user was voided only if its keys arrive before any login configuration. The two
-            // use different streams, so send the count with the first configuration.
+            // An edge waits for the count of voided users, unless its keys arrive before any login
+            // configuration. The keys and the configuration use different streams and may arrive in either
+            // order, so always send the count with the first configuration.
             let may_lack_count = has_changed && before.counts == LoginCounts::default();
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));

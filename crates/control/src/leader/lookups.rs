@@ -1,8 +1,8 @@
 //! Serves what edges look up for MQTT clients: the values for templates, the metadata of pushes, and recalls.
 //!
-//! Responses are sent in the order in which they were read. So either a push's metadata says that it is recalled, or
-//! the recall reaches the edge afterwards. This also holds for metadata that is sent with deliveries, because it is
-//! sent only once the edge has asked for recalls, and only for pushes that are not recalled.
+//! An edge never misses a recall: either a push's metadata says that it is recalled, or the recall arrives
+//! after the metadata. To ensure this, responses are sent in the order in which they were read, and metadata
+//! accompanies deliveries only once the edge has asked for recalls.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Finds the pushes that a resuming edge still holds despite a logout, and withdraws them again.
 //!
-//! A logout counts a push in flight as sent at once, so no periodic task repeats a Withdraw that was lost with a link.
-//! The same holds for a push that the terminal has reported to its inbox as delivered, or has opted out of.
+//! A `Withdraw` can be lost with its link. Periodic tasks repeat it only for pending pushes, but a logout
+//! settles a push in flight as sent at once. This module also covers pushes that the terminal has
+//! acknowledged through its inbox, or has opted out of.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use tables::Tables;
 
 use super::{declined::Declined, edges::Edges, event::LinkId, output::Output, roster::Roster};
 
-/// Reading the status of a push counts as one more item of a step for every this many terminals in its audience.
+/// Reading a push's status costs one extra item of a step's budget per this many terminals in its audience.
 const AUDIENCE_PER_ITEM: u64 = 16 * 1024;
 /// The most withdrawals that an edge below level 8 is sent. It needs a frame for each push, and gets only the newest,
 /// so that its queue does not overflow.

@@ -11,13 +11,13 @@
 //! state that can be rebuilt. Edges report their terminals and the pushes in flight when they resume, and repeat the
 //! requests whose proposals were pending.
 //!
-//! [`Leader`] only routes events. Its parts are state machines that own their state and do not know the leader. Each
-//! borrows the [`Context`] and the other parts that it needs: as arguments or, for a job of many steps, through a
-//! handler such as [`Binder`].
+//! [`Leader`] only routes events. Its parts are state machines that own their state and do not know the
+//! leader. Each borrows the [`Context`] and the other parts that it needs, as arguments or through a struct
+//! of references such as [`Binder`].
 //!
-//! Ordering: one state machine dispatches pushes in push-id order, and has reached [`Dispatch::last`]. A terminal
-//! switches from pulling its backlog to live delivery only when it has been sent every push for it up to that id, so no
-//! push is missed in between.
+//! Pushes are dispatched in id order, and [`Dispatch::last`] is the id of the latest. A terminal switches
+//! from pulling its backlog to live delivery only when it has been sent every push for it up to that id, so
+//! no push is missed in between.
 
 mod admission;
 mod backlog;
@@ -135,7 +135,6 @@ use self::{
 /// The log is a single queue, so otherwise a storm of connects would delay every other command.
 const SESSION_WRITES_MAX: usize = 384;
 
-/// The leader's state for one term. It routes each event to the state machines that it owns.
 #[derive(Debug)]
 pub struct Leader {
     cx: Context,
@@ -166,8 +165,7 @@ pub struct Leader {
     withheld: Withheld,
     // Background work.
     periodic_tasks: PeriodicTasks,
-    /// Whether the last `ContinueDeferred` failed.
-    has_step_failed: bool,
+    has_deferred_step_failed: bool,
     backlog: Backlog,
     outages: outages::Outages,
     settling: Settling,
@@ -202,7 +200,7 @@ impl Leader {
             handed: Handed::default(),
             withheld: Withheld::default(),
             periodic_tasks: PeriodicTasks::new(now),
-            has_step_failed: false,
+            has_deferred_step_failed: false,
             backlog: Backlog::new(now),
             outages: outages::Outages::default(),
             taking_back: take_back::TakingBack::default(),
@@ -292,8 +290,8 @@ impl Leader {
         for key in self.binds.next_turn() {
             self.binder().advance(&key);
         }
-        for asked in self.postponed.next_turn() {
-            self.binder().admit(asked);
+        for bind_request in self.postponed.next_turn() {
+            self.binder().admit(bind_request);
         }
         if self.pulls.wants_turn() {
             self.advance_pulls();
@@ -324,8 +322,8 @@ impl Leader {
         self.lanes.set_refusing(is_refusing);
     }
 
-    /// Sets the value of [`raft_store::ControlGroup::yields_for_keys`]. While it is `true`, no push is handed over to
-    /// the fallback webhook. Called on every tick.
+    /// Sets whether this leader may yield to a node that can read the keys of push services. Meanwhile no
+    /// push is handed over to the fallback webhook. Called on every tick.
     pub fn set_yielding_for_keys(&mut self, yields: bool) {
         self.cx.yields_for_keys = yields;
     }
@@ -359,12 +357,10 @@ impl Leader {
         actions
     }
 
-    /// Returns the routes by which links relay QoS 0 messages.
     pub fn routes(&self) -> Routes {
         self.relay.routes()
     }
 
-    /// Returns the binding that this leader has for a terminal.
     pub fn binding(&self, who: &Who) -> Option<Binding> {
         self.roster.presence().get(who).copied()
     }
@@ -445,8 +441,8 @@ impl Leader {
             Waiting::Collapsed(by) => self.collapsed(by, &result),
             Waiting::Dropped(drops) => drops.into_iter().for_each(|drop| self.dropped(drop, result.is_ok())),
             Waiting::Seen(day, terminals) => match self.roster.seen.recorded(day, terminals, &result) {
-                true => self.periodic_tasks.go_on(PeriodicTask::RecordSeen),
-                false => self.periodic_tasks.rest(cx.now, PeriodicTask::RecordSeen),
+                true => self.periodic_tasks.make_due(PeriodicTask::RecordSeen),
+                false => self.periodic_tasks.make_due_after_pause(cx.now, PeriodicTask::RecordSeen),
             },
             Waiting::Profiles(link) => profiles::reply(cx, link, result.is_ok()),
             Waiting::Connections => self.unrecorded.answered(cx, &result),
@@ -471,7 +467,7 @@ impl Leader {
         roster.connected.tick();
         self.withheld.user_changes.tick(cx);
         if cx.out.session_writes() >= SESSION_WRITES_MAX {
-            self.binds.sessions_wait(now);
+            self.binds.extend_takeovers(now);
         }
         self.binds.expire_waits(now);
         self.postponed.tick();
@@ -481,7 +477,7 @@ impl Leader {
         self.proven.record(cx);
         self.unrecorded.tick(cx);
         self.shares.tick(cx, roster);
-        // A hint may have been lost, and installing a snapshot emits none.
+        // Check the tables for changes: a hint may have been lost, and installing a snapshot emits none.
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
         self.logins.follow(cx, roster.edges.welcome_links());
         self.lanes.chosen.follow(cx, roster.edges.welcome_links());
@@ -510,8 +506,6 @@ impl Leader {
         lanes::bundles::published(&mut self.cx, edges, &self.relay, &mut self.dispatch, bundle, result);
     }
 
-    // ------------------------------------------------------------ a connection has ended
-
     fn detached(&mut self, link: LinkId, request: u64, key: Key, result: &Answer) {
         if result.is_ok() {
             self.postponed.retry(key);
@@ -521,8 +515,6 @@ impl Leader {
         // its requests in order.
         self.close(link);
     }
-
-    // ------------------------------------------------------------ subscriptions and pulls
 
     fn subscriptions_changed(&mut self, change: &Change, result: Answer) {
         let Self { cx, roster, .. } = self;
@@ -543,8 +535,7 @@ impl Leader {
     }
 
     fn end_quiet_hours(&mut self) {
-        // Restoring an edge also decides which terminals must pull again from the start (rewind), and no terminal may
-        // be rewound twice.
+        // Restoring an edge also rewinds terminals, and no terminal may be rewound twice.
         if self.roster.edges.is_any_restoring() {
             return;
         }
@@ -597,8 +588,6 @@ impl Leader {
         self.shares.serve(&mut self.cx, &self.roster, &mut self.handed, self.dispatch.offer(&self.withheld));
     }
 
-    // ------------------------------------------------------------ withdrawing pushes
-
     fn withdraw(&mut self, push: PushId) {
         InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares).withdraw(&mut self.cx, push);
     }
@@ -640,8 +629,6 @@ impl Leader {
             self.pull(pull);
         }
     }
-
-    // ------------------------------------------------------------ handlers
 
     fn binder(&mut self) -> Binder<'_> {
         let Self { cx, binds, postponed, roster, handed, shares, lanes, quotas, dispatch, withheld, .. } =

@@ -1,8 +1,8 @@
 //! Logs the periods without service, so that fallback deadlines are postponed until terminals have had time to
 //! reconnect.
 //!
-//! The actor reports the times without a leader or a quorum. This module adds those without any edge, and the terminals
-//! whose edge was lost, stopped or drained.
+//! The actor reports the periods without a leader or a quorum. This module also logs the periods without any
+//! edge, and the terminals whose edge was lost, stopped or drained.
 
 use cluster_proto::{Feature, TerminalSet, fallback::FallbackChange};
 use raft_store::CommandBody;
@@ -17,8 +17,8 @@ use super::{
 
 /// The shortest interval between two records of an outage while the cluster has no edge.
 const RECORD_EVERY_MS: u64 = 5_000;
-/// The shortest interval between two records of the terminals that edges have sent away. Fallback deadlines are
-/// processed with a longer delay than this, and wait until each record is applied.
+/// The shortest interval between two records of the terminals that edges have sent away. Fallback deadlines
+/// are processed at least `RECEIPTS_LAG_MS` late, and wait for each proposed record to be applied.
 const SENT_AWAY_EVERY_MS: u64 = 500;
 
 #[derive(Debug, Default)]

@@ -55,9 +55,8 @@ pub(super) enum Waiting {
     Seen(u32, TerminalSet),
     /// Languages and time zones that the terminals of an edge have reported.
     Profiles(LinkId),
-    /// Records of last connections.
     Connections,
-    Connected(Box<Recording>),
+    Connected(Box<ConnectedChange>),
     Loss(LossNo),
     /// A step of a periodic task, which has one step in progress at a time.
     PeriodicTask(PeriodicTask),
@@ -77,9 +76,8 @@ impl Waiting {
 /// The sequence number of a command of [`super::losses`]. The first is 1.
 pub(super) type LossNo = u64;
 
-/// A change of the set of connected terminals.
 #[derive(Debug)]
-pub(super) struct Recording {
+pub(super) struct ConnectedChange {
     pub(super) added: TerminalSet,
     pub(super) removed: TerminalSet,
     pub(super) may_be_replaced: bool,
@@ -95,7 +93,6 @@ pub(super) struct Admission {
     pub(super) issued_at: u64,
 }
 
-/// A logout that is being committed.
 #[derive(Debug)]
 pub(super) struct LoggingOut {
     pub(super) no: TerminalNo,
@@ -106,7 +103,6 @@ pub(super) struct LoggingOut {
     pub(super) unknown: Option<raft_store::NoResult>,
 }
 
-/// A subscription change that is being committed.
 #[derive(Debug)]
 pub(super) struct Change {
     pub(super) link: LinkId,
@@ -139,7 +135,6 @@ pub(super) struct PublishingBundle {
     pub(super) messages: Bundle<Checked>,
 }
 
-/// The result of the leader's checks of one message in a bundle.
 #[derive(Debug)]
 pub(super) struct Checked {
     pub(super) publisher: Slot,
@@ -153,7 +148,7 @@ pub(super) struct Output {
     waiting: Unanswered<Waiting>,
     /// The retried commands that have failed since the last tick. Bounded by the proposals that were in the log.
     failed: Vec<(Command, Waiting)>,
-    /// The unanswered proposals that open, change or detach a session.
+    /// The number of proposals in progress that open, change or detach a session.
     session_writes: usize,
 }
 
@@ -199,8 +194,8 @@ impl Output {
         self.push(Action::ProposeResolved(token, push, Box::new(body)));
     }
 
-    /// Proposes a command, and retries it at every tick until it is applied. This also serves to repeat a command whose
-    /// outcome is unknown, because a failed retry does not show whether the first attempt is committed.
+    /// Proposes a command, and retries it at every tick until it is applied. Use this after an unknown
+    /// outcome too: only a successful retry shows that the first attempt can no longer change anything.
     pub(super) fn propose_until_applied(&mut self, command: Command, waiting: Waiting) {
         self.propose(command.clone(), Waiting::Retried(Box::new((command, waiting))));
     }

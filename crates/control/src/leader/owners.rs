@@ -14,7 +14,7 @@ use tables::{Standing, Tables};
 
 use super::{context::Context, output::Waiting};
 
-/// The terminals that have connected with a credential of this cluster, but are not yet recorded as owning their ids.
+/// The terminals that have connected with a credential, and wait to be recorded as owning their ids.
 #[derive(Debug, Default)]
 pub(super) struct Proven(BTreeMap<AppId, Vec<TerminalId>>);
 

@@ -3,7 +3,6 @@
 //! Steps share the log with pushes, and a task has one step in progress at a time. A small step delays pushes little,
 //! but a large one is needed to keep up, because thousands of pushes may be accepted while one step is committed.
 
-/// The bounds on the number of items in one step of a periodic task.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     /// The first step, and the smallest.

@@ -111,7 +111,6 @@ impl PeriodicTask {
         })
     }
 
-    /// Returns whether the task deletes what is older than a retention.
     pub(super) fn is_purge(self) -> bool {
         matches!(self, Self::PurgePushes | Self::PurgePublishes | Self::PurgeReceipts | Self::PurgeEvents)
     }
@@ -206,7 +205,7 @@ impl PeriodicTasks {
         let (due_ms, limits, proposed) = Default::default();
         let mut periodic_tasks = Self { due_ms, limits, proposed };
         // Give the edges time to report their terminals first.
-        periodic_tasks.rest(now, PeriodicTask::RecordSeen);
+        periodic_tasks.make_due_after_pause(now, PeriodicTask::RecordSeen);
         periodic_tasks
     }
 
@@ -215,7 +214,7 @@ impl PeriodicTasks {
     pub(super) fn begin(&mut self, now: Now, task: PeriodicTask) -> bool {
         let is_due = self.due_ms.get(&task).is_none_or(|due_ms| *due_ms <= now.mono_ms);
         if is_due {
-            self.rest(now, task);
+            self.make_due_after_pause(now, task);
             self.limits.remove(&task);
         }
         is_due
@@ -229,7 +228,8 @@ impl PeriodicTasks {
     /// Sizes the task's next step once a step has completed. Returns the log time at which that step was proposed.
     pub(super) fn answered(&mut self, now: Now, applied: Position, task: PeriodicTask) -> u64 {
         let (then, before) = self.proposed.remove(&task).unwrap_or((now, applied));
-        // Most commands create at most one item. Wills and waves are pushes without a command of their own.
+        // Estimate the items created during the step. Most commands create at most one, but wills and waves
+        // are pushes without a command of their own.
         let commands = applied.commands.saturating_sub(before.commands).saturating_sub(1);
         let pushes = match task {
             // These tasks create pushes, and would count their own work as traffic.
@@ -249,12 +249,11 @@ impl PeriodicTasks {
     }
 
     /// Makes the task due on the next tick.
-    pub(super) fn go_on(&mut self, task: PeriodicTask) {
+    pub(super) fn make_due(&mut self, task: PeriodicTask) {
         self.due_ms.remove(&task);
     }
 
-    /// Makes the task due after its usual pause.
-    pub(super) fn rest(&mut self, now: Now, task: PeriodicTask) {
+    pub(super) fn make_due_after_pause(&mut self, now: Now, task: PeriodicTask) {
         self.due_ms.insert(task, now.mono_ms + task.every_ms());
     }
 }

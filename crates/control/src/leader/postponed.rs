@@ -1,9 +1,11 @@
 //! Keeps the Binds (CONNECT requests from edges) that wait for the end of the terminal's last connection.
 //!
-//! A Bind waits until that end is logged if the connection has a will, or holds QoS 2 messages of a share that its
-//! session does not record. Only its edge knows whether a DISCONNECT has discarded the will, and which messages were
-//! written. If the edge is unreachable, the wait ends when it resumes or is declared dead. While its edge is linked,
-//! any member of a share with QoS 2 is awaited too, because it may still begin an exchange.
+//! A Bind waits until that end is logged if the old connection:
+//! - has a will, because only its edge knows whether a DISCONNECT has discarded the will;
+//! - has a share's QoS 2 pushes and no persistent session, because only its edge knows which were written;
+//! - is a QoS 2 member of a share on a linked edge, because it may still begin an exchange.
+//!
+//! If the old edge is unreachable, the wait ends when it resumes or is declared dead.
 //!
 //! A Bind also waits while the terminal's last edge is being [restored](super::resume), because that edge sends its
 //! receipts and responds to a takeover only afterwards.
@@ -32,31 +34,33 @@ pub(super) struct Postponed {
 }
 
 impl Postponed {
-    /// Postpones a Bind while its terminal's last edge is being restored, and otherwise returns it. A Bind that was
-    /// already postponed for the terminal is refused as stale, unless `asked` is returned and repeats an older Bind
-    /// whose session is already open.
+    /// Postpones a Bind while its terminal's last edge is being restored, and otherwise returns it.
+    ///
+    /// A Bind that was already postponed for the terminal is refused as stale. It is kept only if the
+    /// arriving Bind can continue and its session is already open: the arriving Bind then repeats an older
+    /// CONNECT.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,
         roster: &Roster,
         key: &Key,
-        asked: BindRequest,
+        bind_request: BindRequest,
     ) -> Option<BindRequest> {
         let must_wait = is_being_restored(cx, roster, key);
-        if self.has(key) && (must_wait || !has_session(cx, roster, key, &asked)) {
+        if self.has(key) && (must_wait || !has_session(cx, roster, key, &bind_request)) {
             self.refuse_older(&mut cx.out, key);
         }
         if !must_wait {
-            return Some(asked);
+            return Some(bind_request);
         }
-        self.binds.insert(key.clone(), asked);
+        self.binds.insert(key.clone(), bind_request);
         None
     }
 
     /// Keeps a Bind until the next tick, or until [`Self::retry`].
-    pub(super) fn insert(&mut self, out: &mut Output, key: &Key, asked: BindRequest) {
+    pub(super) fn insert(&mut self, out: &mut Output, key: &Key, bind_request: BindRequest) {
         self.refuse_older(out, key);
-        self.binds.insert(key.clone(), asked);
+        self.binds.insert(key.clone(), bind_request);
     }
 
     /// Retries the terminal's postponed Bind, if any, ahead of the others. Called when the end of one of the terminal's
@@ -83,7 +87,6 @@ impl Postponed {
         }
     }
 
-    /// Takes one turn's batch of the Binds that are due for a retry.
     pub(super) fn next_turn(&mut self) -> Vec<BindRequest> {
         let some = self.due.len().min(RETRIED_TOGETHER_MAX);
         self.due.drain(..some).filter_map(|key| self.binds.remove(&key)).collect()
@@ -107,10 +110,10 @@ fn is_being_restored(cx: &Context, roster: &Roster, key: &Key) -> bool {
 }
 
 /// Whether the session was already opened for this Bind's connection.
-fn has_session(cx: &Context, roster: &Roster, key: &Key, asked: &BindRequest) -> bool {
+fn has_session(cx: &Context, roster: &Roster, key: &Key, bind_request: &BindRequest) -> bool {
     let session = cx.tables.terminal_no(key.0, &key.1).and_then(|no| cx.tables.session(no));
-    session.zip(roster.edges.get(asked.edge)).is_some_and(|(session, edge)| {
+    session.zip(roster.edges.get(bind_request.edge)).is_some_and(|(session, edge)| {
         (session.edge, session.incarnation, session.bind_no)
-            == (asked.edge, edge.incarnation, asked.bind.bind_no)
+            == (bind_request.edge, edge.incarnation, bind_request.bind.bind_no)
     })
 }

@@ -4,9 +4,9 @@
 //! Publishers and topics are hashed into a table of fixed size. If two share a slot, a message waits for more pushes
 //! than necessary, never for fewer.
 //!
-//! The leader also errs towards waiting for pushes from before its term or its last rescan, whose publishers it does
-//! not know. A connection without a will or session does not wait for the pushes of earlier terms, because otherwise
-//! every client that uses only QoS 0 would.
+//! The leader does not know who published the pushes of earlier terms, or those that it read from the tables
+//! instead of a hint. A message from the log waits for all of them. A new connection without a will or
+//! session does not, because that would delay every client that uses only QoS 0.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
@@ -78,7 +78,7 @@ impl Precedence {
         }
     }
 
-    /// Like [`Self::accepted`], for a push that is dispatched in a bundle, and so is no will.
+    /// Like [`Self::accepted`], for a push that is dispatched in a bundle. Such a push is never a will.
     pub(super) fn accepted_direct(&mut self, push: PushId, message: EncodedMessage<'_>) {
         let fields = message.fields();
         if fields.retain {
@@ -92,8 +92,9 @@ impl Precedence {
         self.unknown = self.unknown.max(push);
     }
 
-    /// Returns the order of a QoS 0 message at `position`, which names the last push that it must not overtake. Later
-    /// messages of its publisher, and of its topic if it is retained, follow at least the same pushes.
+    /// Returns the `Order` of a QoS 0 message at `position`: `after` is the last push that it must not
+    /// overtake. Later messages of its publisher must follow that push too. If the message is retained, so
+    /// must the later retained messages of its topic.
     pub(super) fn order_of(&mut self, publisher: Slot, message: &Message, position: PushId) -> Order {
         if !message.retain {
             return self.order_of_next(publisher, position);
@@ -105,7 +106,7 @@ impl Precedence {
         order
     }
 
-    /// Returns the order of the QoS 0 messages that a publisher sends directly after its message at `position`.
+    /// Returns the order of the QoS 0 messages that a publisher sends after its message at `position`.
     pub(super) fn order_of_next(&mut self, publisher: Slot, position: PushId) -> Order {
         if self.unanswered[publisher.0] > 0 {
             self.raise(publisher, position);

@@ -53,7 +53,6 @@ impl Pull {
     }
 }
 
-/// The pulls that have not been served yet. A terminal has one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     pub(super) declined: Declined,
@@ -152,7 +151,8 @@ impl Pulls {
             if !pages.is_empty() {
                 let mut many = OwedMany::new(pages, |push, no| handed.add_one(push, no));
                 let link = of_link[0].link;
-                // The single pulls of an older edge are queued too, if they have waited for their terminal's record.
+                // An older edge cannot read `OwedMany`. Its pulls are in this queue if they had to wait for
+                // the connected set.
                 if !roster.edges.on(link).is_some_and(|(_, edge)| edge.supports(Feature::BatchedPulls)) {
                     for page in many.pages().into_iter().flatten() {
                         cx.out.deliver(link, Deliver::Owed(page));

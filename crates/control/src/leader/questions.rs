@@ -28,7 +28,7 @@ impl Leader {
                 self.recaller().cancel(app, push, act.map(|act| *act), reply)
             }
             Question::DeliveredByInbox(no, waves) => self.recaller().withdraw_delivered(no, &waves),
-            // A connected terminal's pull settles them.
+            // A connected terminal's own pull settles its declined pushes.
             Question::DeclinedAtInbox(no, _) if roster.is_bound(no) => {}
             Question::DeclinedAtInbox(no, waves) => {
                 for wave in waves.into_iter().filter(|wave| *wave <= self.dispatch.last()) {

@@ -4,9 +4,10 @@
 //!  open ──a push is held──► held ──not quiet at a review: Rewind──► rewinding ──pull from the start──► open
 //! ```
 //!
-//! A held push just stays pending. Its terminal stays live for urgent pushes and terminals' messages, so its session
-//! moves past the held ids, and must rewind (pull again from the start) to find them. Until then newer pushes are held
-//! too, which keeps the order. A review periodically checks whose quiet hours have ended.
+//! A held push just stays pending. The terminal still gets urgent pushes and other terminals' messages, so
+//! its session's pull position moves past the held ids. To find them, the session must rewind (pull again
+//! from the start). Until then newer pushes are held too, which keeps the order. A review periodically checks
+//! whose quiet hours have ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +65,6 @@ impl QuietGate {
         self.held.contains(no.0) || self.profiles.is_quiet(&cx.tables, hours, no)
     }
 
-    /// Records that a push was held back from a live terminal because of its quiet hours.
     pub(super) fn hold(&mut self, no: TerminalNo) {
         self.held.insert(no.0);
     }
@@ -154,7 +154,7 @@ impl QuietGate {
             roster.set_live(no, binding.epoch, false);
             shares.set_live(no, false);
             let Some(edge) = roster.edges.get(binding.edge) else { continue };
-            // An edge that is being restored reads the frame when it is live.
+            // An edge that is being restored reads `Rewind` once it is live.
             let Some(link) = edge.link.filter(|_| edge.is_live() || edge.is_restoring()) else { continue };
             if edge.supports(Feature::QuietHours) {
                 by_link.entry(link).or_default().insert(no);

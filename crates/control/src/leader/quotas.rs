@@ -16,12 +16,10 @@ enum Charge {
     Event,
 }
 
-/// The quotas and rate limiters of the apps that have quotas.
 #[derive(Debug, Default)]
 pub(super) struct AppQuotas {
     quotas: BTreeMap<AppId, Quotas>,
     rates: BTreeMap<(AppId, Charge), TokenBucket>,
-    /// The subscription quotas, as last sent to the edges.
     subscriptions: Vec<(AppId, u32)>,
     /// The apps that drop denied publishes, as last sent to the edges.
     dropping: Vec<AppId>,
@@ -77,8 +75,8 @@ impl AppQuotas {
         let frame = LeaderControl::DroppingApps(apps.clone());
         if apps != self.dropping {
             self.dropping = apps;
-            let told = edges.iter().filter(|(_, edge)| !edge.is_starting());
-            told.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
+            let welcomed = edges.iter().filter(|(_, edge)| !edge.is_starting());
+            welcomed.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
         }
         frame
     }
@@ -89,8 +87,8 @@ impl AppQuotas {
         let frame = LeaderControl::SubscriptionQuotas(quotas.clone());
         if quotas != self.subscriptions {
             self.subscriptions = quotas;
-            let told = edges.iter().filter(|(_, edge)| !edge.is_starting());
-            told.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
+            let welcomed = edges.iter().filter(|(_, edge)| !edge.is_starting());
+            welcomed.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
         }
         frame
     }

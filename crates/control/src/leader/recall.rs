@@ -9,7 +9,6 @@ use super::{
     context::Context, event::Answer, in_flight::InFlightPushes, output::Waiting, withheld::Withheld,
 };
 
-/// The state that a recall or logout borrows.
 pub(super) struct Recaller<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) flight: InFlightPushes<'a>,

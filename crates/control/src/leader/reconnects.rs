@@ -12,7 +12,6 @@ use cluster_proto::{AppId, NodeId, TerminalId};
 /// The most departed terminals that are tracked per edge. Further ones are not counted.
 const AWAITED_MAX: usize = 1 << 20;
 
-/// The terminals that have left each drained or stopping edge.
 #[derive(Debug, Default)]
 pub(super) struct Reconnects(BTreeMap<NodeId, Departures>);
 

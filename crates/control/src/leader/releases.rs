@@ -11,8 +11,9 @@ use tables::Queue;
 use super::{context::Context, due, in_flight::InFlightPushes, turns::Turns};
 use crate::quiet;
 
-/// The check of a stage waits for terminals whose quiet hours have just ended, unless they are at most this percentage
-/// of the terminals reached: in a large audience, there may always be some.
+/// The check of a stage's delivery rate waits for terminals whose quiet hours have just ended. It does not
+/// wait if they are at most this percentage of the terminals reached, because a large audience may always
+/// have some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
 /// The most due stages per app that are skipped while the pushes in flight are unknown. A stage needs those to count
@@ -44,7 +45,9 @@ pub(super) fn costly(
 ) -> Option<(PushId, CommandBody)> {
     let apps = next_apps(cx, turns);
     let first = |app| ready(cx, flight, app, 1).pop().filter(|(push, _)| cx.tables.has_costly_waves(*push));
-    turns.take_one(apps, first).map(|(push, asks)| (push, release(cx, flight, vec![(push, asks)])))
+    turns
+        .take_one(apps, first)
+        .map(|(push, needs_reached)| (push, release(cx, flight, vec![(push, needs_reached)])))
 }
 
 fn next_apps(cx: &Context, turns: &mut Turns) -> Vec<Option<AppId>> {
@@ -61,11 +64,12 @@ fn ready(cx: &Context, flight: &InFlightPushes<'_>, app: Option<AppId>, limit: u
     let is_known = flight.is_known();
     let due =
         cx.tables.releases_due(app, cx.now.wall_ms, limit + if is_known { 0 } else { STAGES_SKIPPED_MAX });
-    due.into_iter().filter(|(_, asks)| is_known || !asks).take(limit).collect()
+    due.into_iter().filter(|(_, needs_reached)| is_known || !needs_reached).take(limit).collect()
 }
 
 fn release(cx: &Context, flight: &InFlightPushes<'_>, pushes: Vec<(PushId, bool)>) -> CommandBody {
-    let with_reached = |(push, asks)| (push, if asks { reached(cx, flight, push) } else { 0 });
+    let with_reached =
+        |(push, needs_reached)| (push, if needs_reached { reached(cx, flight, push) } else { 0 });
     CommandBody::ReleaseReached(pushes.into_iter().map(with_reached).collect())
 }
 

@@ -1,6 +1,6 @@
-//! Rebuilds the leader's state when an edge resumes on a new link: restores the terminals, filters and pushes in flight
-//! that the edge reports, has the terminals pull that may lack a push, and repeats the withdrawals of logouts and
-//! opt-outs.
+//! Rebuilds the leader's state when an edge resumes on a new link: it restores the reported terminals,
+//! filters and pushes in flight. Terminals that may lack a push are told to pull, and the withdrawals of
+//! logouts and opt-outs are repeated.
 //!
 //! This is done in steps, between which the leader serves the other edges. The edge with the fewest terminals left goes
 //! first. Until its last step an edge is not live, so nothing is delivered to it and it sends only heartbeats.
@@ -40,7 +40,6 @@ pub(super) const STEP_ITEMS: usize = 256;
 /// While any app has quiet hours, a terminal counts as this many items, because its pending pushes may have to be read.
 const ITEMS_WITH_QUIET_HOURS: usize = 8;
 
-/// An edge that is being restored.
 #[derive(Debug)]
 pub(super) struct Restoring {
     node: NodeId,
@@ -51,7 +50,6 @@ pub(super) struct Restoring {
     in_flight: BTreeMap<PushId, TerminalSet>,
     /// The shares for which each push was reported in flight.
     of_shares: BTreeMap<PushId, TerminalSet>,
-    /// The terminals with a push in flight.
     with_pushes: TerminalSet,
     /// The terminals that were reported as live, but may lack a push and so must pull.
     behind: TerminalSet,
@@ -141,8 +139,8 @@ impl Leader {
         let surely_admitted = tables.surely_admitted(&reports);
         let owed = tables.who_is_owed(&nos);
         let incarnation = self.roster.edges.get(edge.node).map(|edge| edge.incarnation).unwrap_or_default();
-        // The terminals whose session another connection has opened. If an edge has reported that connection, the
-        // epochs decide instead.
+        // Find the terminals whose session was last opened at another edge or incarnation. For those that are
+        // already bound, the higher epoch wins instead.
         let elsewhere = tables.connected_elsewhere(&nos, edge.node, incarnation);
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !self.roster.is_bound(*no)).collect();
         let has_quiet_hours = tables.has_quiet_hours();
@@ -285,7 +283,7 @@ impl Leader {
         }
         let mut unreported = Unreported { cx, roster, handed, shares };
         unreported.of_ended(&ended);
-        unreported.record_exactly(unheld.into_iter().collect());
+        unreported.record_possibly_written(unheld.into_iter().collect());
         shares.members_not_reported(cx, roster, node, &gone);
         shares.members_reachable(roster, node);
         let conflicts = shares.restore(cx, roster, handed, node, &of_shares, &resume.shared);
@@ -325,9 +323,9 @@ fn admit(
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }
     let Some(no) = report.no else {
-        // The terminal may have a number that the edge is about to learn. Use a temporary number only with a session,
-        // and a registered one only from level 9. Always use one under which another connection is bound, so that the
-        // epochs decide.
+        // The edge reported no number, but the terminal may have one that the edge is about to learn. A
+        // temporary number is used only with a session, and a registered one only from level 9. If another
+        // connection is bound under the number, it is always used, so that the higher epoch wins.
         let counts = |no: TerminalNo| match no.is_registered() {
             true => tables.has(Feature::LiveRegistration),
             false => tables.session(no).is_some(),
@@ -336,12 +334,12 @@ fn admit(
             tables.terminal_no(report.app, &report.terminal).filter(|no| roster.is_bound(*no) || counts(*no));
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
-    // If an edge has reported the connection that took over, but without a number, the epochs decide.
+    // If the connection that has the session is bound without a number, compare the epochs instead.
     let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
     match tables.holders(&[no]).pop().flatten() {
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => {
-            // If the client has lost this number, a registration has ended its session.
+            // A registration replaces a client's temporary number and ends its session, so it must reconnect.
             let is_former =
                 tables.has(Feature::LiveRegistration) && tables.terminal_no(app, &terminal) != Some(no);
             if is_former { Err(UnbindReason::Kicked) } else { Ok(Who::Numbered(no)) }

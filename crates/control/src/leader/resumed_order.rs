@@ -1,8 +1,9 @@
 //! Puts the deliveries that a resumed session repeats into dispatch order (I12).
 //!
-//! A QoS 2 delivery is recorded before it is written. A QoS 1 delivery is recorded only if its connection ends in order
-//! after it was written. A session repeats what is recorded before it pulls the rest, so a QoS 2 delivery would
-//! overtake the unrecorded ones in front of it.
+//! The tables record a QoS 2 delivery before it is written, but a QoS 1 delivery only when the edge reports
+//! it at the connection's end. A resumed session resends the recorded deliveries first, and then pulls the
+//! rest. Without this module, a QoS 2 delivery would overtake earlier QoS 1 deliveries that were not
+//! recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,9 +64,9 @@ pub(super) fn restore(
     }
 }
 
-/// Removes from `rows` the pushes that quiet hours held back while a terminal's message overtook them, beginning with
-/// the first that does not have QoS 1. No edge has had them, so they are pulled later. The pushes up to `handed_upto`
-/// were not held back.
+/// Removes pushes that obey quiet hours from `rows`, from the first one that does not have QoS 1. Quiet hours
+/// must have held that push while a terminal's message overtook it. No edge has had it or the later ones, so
+/// they are pulled later. The pushes up to `handed_upto` were not held.
 fn remove_held(cx: &Context, subscriptions: &[Subscription], handed_upto: PushId, rows: &mut Vec<OwedRow>) {
     let mut is_held = false;
     rows.retain(|row| {

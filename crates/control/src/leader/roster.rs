@@ -34,7 +34,6 @@ const OVERLAPS_GROUPED_MS: u64 = 1_000;
 /// that it is stopping, but by less than this.
 const JUST_LEFT_TICKS: usize = 5;
 
-/// The numbered terminals of one edge.
 #[derive(Debug, Default)]
 pub(super) struct Terminals {
     pub(super) bound: TerminalSet,
@@ -124,7 +123,6 @@ impl Roster {
         parts
     }
 
-    /// Returns those of `nos` that are bound.
     pub(super) fn bound_among(&self, nos: &TerminalSet) -> TerminalSet {
         self.split(nos).values().fold(TerminalSet::new(), |all, part| all | part)
     }
@@ -134,12 +132,12 @@ impl Roster {
         self.edges.get(self.edge_of(no)?)?.live_link()
     }
 
-    /// Returns the link of a terminal's edge, if that edge is live and supports this feature.
     pub(super) fn link_supporting(&self, no: TerminalNo, feature: Feature) -> Option<LinkId> {
         self.edges.get(self.edge_of(no)?).filter(|edge| edge.supports(feature))?.live_link()
     }
 
-    /// Returns a terminal's binding, which is under its number or, if it was bound without one, under its name.
+    /// Returns a terminal's binding, which is under its number or, if it was bound without one, under its app
+    /// and id.
     pub(super) fn bound_as(
         &self,
         tables: &Tables,
@@ -249,8 +247,6 @@ impl Roster {
         self.connected.check_invariants(&all);
     }
 
-    // ------------------------------------------------------------ changes
-
     /// Binds a new connection, and replaces any earlier binding of `who`.
     pub(super) fn bind(&mut self, who: Who, binding: Binding) {
         let numbered = match who {
@@ -296,7 +292,7 @@ impl Roster {
     }
 
     fn may_be_replaced(&self) -> bool {
-        !self.replaced.is_empty() || !self.edges.all_told()
+        !self.replaced.is_empty() || !self.edges.all_have_reported()
     }
 
     /// Returns the terminals that were connected under an earlier leader, and may be at an edge that has not resumed.
@@ -313,15 +309,15 @@ impl Roster {
 
     /// Proposes additions to and removals from the connected set. Must be called at the end of each turn.
     pub(super) fn record_connected(&mut self, cx: &mut Context) {
-        if self.connected.has_unreported() && self.edges.all_told() {
+        if self.connected.has_unreported() && self.edges.all_have_reported() {
             // No edge has reported these terminals, so their connections have ended, and all that was written to them
             // is known.
             self.take_unreported();
         }
         if self.connected.is_due(&cx.tables) {
             let may_remove = self.edges.are_writes_known();
-            // Keep the `sent_away` terminals in the connected set, so that the next leader finds them if this node
-            // stops together with its own edge.
+            // Keep the `sent_away` terminals in the connected set until they are logged as having lost their
+            // edge. If this node stops first, together with its own edge, the next leader finds them there.
             self.connected.propose(cx, may_remove, &self.sent_away, self.may_be_replaced());
         }
     }
@@ -421,7 +417,7 @@ impl Roster {
         terminal: &TerminalId,
         binding: Binding,
     ) -> Result<Option<Binding>, Binding> {
-        // The terminal may also be bound by name, from before it got this number or after it lost it.
+        // The terminal may also be bound as `Who::Named`, from before it got this number or after it lost it.
         let named = Who::Named(binding.app, terminal.clone());
         let unnumbered = self.presence.get(&named).copied().filter(|_| *who != named);
         if let Some(newer) = unnumbered.filter(|other| other.epoch > binding.epoch) {
@@ -440,9 +436,9 @@ impl Roster {
         Ok(elsewhere)
     }
 
-    /// Moves the binding of a client that was bound by name to the number `no`, so that it can be owed pushes. A client
-    /// gets a number when it is registered, or with its first replicated subscription. It may have had the same
-    /// temporary number in an earlier session. Returns whether the client was bound by name.
+    /// Moves a client's binding from `Who::Named` to the number `no`, so that it can be owed pushes. Returns
+    /// whether there was such a binding. A client gets a number when it is registered, or with its first
+    /// replicated subscription.
     pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let replaced = self.edge_of(no);
         let is_new = self.presence.give_number(app, terminal, no);

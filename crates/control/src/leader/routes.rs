@@ -1,7 +1,8 @@
 //! Relays the QoS 0 messages of a link outside the leader's task, by routes that the leader keeps up to date.
 //!
-//! Only the leader can choose the member of a share, so a message for a share makes a detour through its task. Later
-//! messages of that link and app take the same way while one is under way, and so never overtake it.
+//! Only the leader can choose the member of a share, so a message for a share makes a detour through its
+//! task. Until that message is relayed, later messages of its link and app make the detour too, so that they
+//! cannot overtake it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -50,7 +51,6 @@ pub struct LinkRelay {
 }
 
 impl LinkRelay {
-    /// Creates the relay for a link of `edge`.
     pub fn new(routes: Routes, tables: Tables, edge: NodeId, link: LinkId) -> Self {
         Self { routes, tables, edge, link, detours: BTreeMap::new() }
     }

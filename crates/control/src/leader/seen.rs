@@ -14,7 +14,6 @@ const BLOCKS_AT_ONCE_MAX: u32 = 128;
 pub(super) struct Seen {
     /// The day, counted from the Unix epoch in UTC.
     day: u32,
-    /// The terminals that are recorded in the log.
     recorded: TerminalSet,
     /// The terminals that have yet to be proposed.
     fresh: TerminalSet,

@@ -1,8 +1,7 @@
 //! Finds pushes that would stay pending for ever because a request, a response or a proposal was lost, or the leader
 //! changed, and brings them to their final state.
 //!
-//! A new leader reads all stored pushes once, in steps, to find unsettled QoS 0 pushes. The leader may still count a
-//! push as in flight for about a second after it is settled for all terminals.
+//! A new leader reads all stored pushes once, in steps, to find unsettled QoS 0 pushes.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +55,7 @@ impl Settling {
             }
         }
         if is_first_page {
-            flight.shares.check_absent_members(cx);
+            flight.shares.check_disconnected_members(cx);
         }
         self.withdrawn.has_more() || self.replaced.has_more()
     }

@@ -1,5 +1,5 @@
-//! Queues the QoS 0 messages of a shared subscription that must not overtake earlier pushes, for which no member has
-//! had room yet.
+//! Queues a share's QoS 0 messages while earlier pushes still wait for a member with room, so that the
+//! messages do not overtake them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -41,7 +41,6 @@ pub(super) struct ShareQueues {
 }
 
 impl ShareQueues {
-    /// Returns the shares that have queued messages.
     pub(super) fn shares(&self) -> Vec<TerminalNo> {
         self.queues.keys().copied().collect()
     }

@@ -1,8 +1,8 @@
-//! Settles a push for the terminals from which apply has taken it back, that is, for which apply has stopped its
-//! delivery: another device of the same user was enough (the option `enough`), or their wave has expired.
+//! Settles the pushes that apply has *taken back* from terminals, that is, stopped delivering to them. Apply
+//! does so when a wave expires, or when another device of the user has satisfied the push's option `enough`.
 //!
-//! The tables no longer offer the push to these terminals, so nothing has to be withheld. The tables list the terminals
-//! until they are settled, so the next step repeats any lost work, under any leader.
+//! The tables no longer offer the push to these terminals, so nothing has to be withheld. The tables list the
+//! terminals until they are settled, so the next step repeats any lost work, under any leader.
 
 use cluster_proto::{
     Outcome, PushId, State,
@@ -21,7 +21,6 @@ use super::{
 /// A step ends once the terminal sets in its receipts have this many bytes.
 const STEP_SIZE_MAX: usize = 512 * 1024;
 
-/// A cursor that cycles through the pushes whose delivery apply has stopped for some terminals.
 #[derive(Debug, Default)]
 pub(super) struct TakingBack {
     after: PushId,

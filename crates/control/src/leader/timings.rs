@@ -48,11 +48,9 @@ struct Timed {
     span: Option<Box<Span>>,
 }
 
-/// The timing of a push while it is being dispatched.
 #[derive(Debug)]
 pub(super) struct Dispatching {
     push: PushId,
-    /// The timing that is sent to the edges.
     pub(super) timing: Timing,
     span: Option<Span>,
 }
@@ -148,7 +146,6 @@ impl Timings {
         }
     }
 
-    /// Ends the spans and the timings that have exceeded their limits.
     pub(super) fn tick(&mut self, now_ms: u64) {
         while let Some((_, push)) = self.span_ends.pop_front_if(|(at_ms, _)| *at_ms <= now_ms) {
             self.timed.get_mut(push).into_iter().for_each(Timed::end_span);

@@ -2,8 +2,7 @@
 
 use tables::{Meter, STEP_ROWS};
 
-/// The most rows and actions in one turn, which is the same as for a full log entry. Most rows that the leader reads
-/// are cached.
+/// The most rows read plus actions made in one turn. A full log entry has the same limit.
 const ROWS_MAX: u64 = 16 * STEP_ROWS as u64;
 
 /// Counts the rows that the leader has read since its actions were last taken.

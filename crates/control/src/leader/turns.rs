@@ -1,4 +1,4 @@
-//! Lets the apps take turns at work that becomes due with time. The items of one app keep their order.
+//! Serves the apps round-robin in each periodic task, such as expiry. The items of one app keep their order.
 
 use std::collections::VecDeque;
 
@@ -89,8 +89,8 @@ impl Turns {
         let mut due = self.next_apps(cx, queue, before_ms);
         due.truncate(APPS_PER_STEP_MAX);
         self.last = *due.last()?;
-        // A step may end after one costly item, so every app must sometimes be first. Choose by the digest, because a
-        // counter could stay in step with the turns.
+        // A step may end after one costly item, so every app must sometimes be first. The digest serves as a
+        // random number: a counter could cycle with the apps, and always choose the same one.
         let first = cx.tables.applied().digest as usize % due.len();
         due.rotate_left(first);
         let apps: Vec<_> = due.into_iter().flatten().collect();

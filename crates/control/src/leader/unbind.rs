@@ -18,7 +18,6 @@ use super::{
 /// The number of terminals of deleted apps that one tick disconnects.
 const UNBOUND_PER_STEP: usize = 1_000;
 
-/// The state that handling the end of a connection borrows.
 pub(super) struct Unbinder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) binds: &'a BindQueue,
@@ -63,7 +62,7 @@ impl Unbinder<'_> {
         let is_opening = self
             .binds
             .get(&(app, terminal.clone()))
-            .is_some_and(|job| (job.asked.edge, job.asked.bind.bind_no) == (edge, bind_no));
+            .is_some_and(|job| (job.bind_request.edge, job.bind_request.bind.bind_no) == (edge, bind_no));
         let is_persistent = is_opening || session.is_some_and(|session| session.expiry_s > 0);
         let expiry_s = if is_persistent { session_expiry_s } else { 0 };
         let holder = Holder { app, terminal: terminal.clone(), edge, incarnation, bind_no };
@@ -71,8 +70,8 @@ impl Unbinder<'_> {
         self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, app, terminal });
     }
 
-    /// Closes the connections of users who were signed out, before anything for the next user is dispatched. Other
-    /// edges need not hear of the revocation, because a Bind and a resume check it here.
+    /// Closes the connections of users who were signed out, before anything for the next user is dispatched.
+    /// Other edges are not sent the revocation, because the leader checks it at every Bind and resume.
     pub(super) fn signed_out(&mut self, terminals: &[(AppId, TerminalId)]) {
         for (app, id) in terminals {
             if let Some((_, binding)) = self.roster.bound_as(&self.cx.tables, *app, id) {
@@ -81,7 +80,6 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Disconnects the deleted terminals that are connected.
     pub(super) fn terminals_deleted(&mut self, app: AppId, terminals: Vec<(TerminalNo, TerminalId)>) {
         for (no, id) in terminals {
             // Remove the binding now: the id has lost its number, so a later lookup would not find it.
@@ -165,11 +163,11 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
-            // Until the request to close arrives, the edge may write the member's shared pushes, and has returned none
-            // of them.
+            // The edge may write this member's shared pushes until the request to close arrives, so log them
+            // all as possibly written.
             let held = self.shares.held_by_any(&TerminalSet::one(no)).collect();
             let Self { cx, roster, handed, shares, .. } = self;
-            Unreported { cx, roster, handed, shares }.record_exactly(held);
+            Unreported { cx, roster, handed, shares }.record_possibly_written(held);
             self.shares.member_closing(self.cx, no);
             self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
         }

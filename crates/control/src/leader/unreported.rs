@@ -1,7 +1,8 @@
-//! Logs which pushes may have been written to a connection when its edge cannot report that in time, so that no later
-//! recall, expiry or logout says that the terminal did not get them.
+//! Logs which pushes may have been written to a connection when its edge cannot report that in time.
+//! Otherwise a later recall, expiry or logout could wrongly say that the terminal did not get them.
 //!
-//! Normally the edge's receipts are committed before the leader learns that a connection has ended.
+//! Normally the edge's receipts are committed before the leader learns that a connection has ended. Below
+//! level 9, the log has no such records, and this module proposes none.
 
 use cluster_proto::{
     Feature, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
@@ -27,7 +28,6 @@ const BLOCKS_PER_RECEIPT: u32 = 8;
 /// set of terminals and the last push that any of them was handed.
 const EXACT_WEIGHT_MAX: u64 = 16 * ENTRY_WEIGHT_MAX;
 
-/// The state that logging possibly written pushes borrows. Below level 9, nothing is logged.
 pub(super) struct Unreported<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) roster: &'a mut Roster,
@@ -43,7 +43,7 @@ impl Unreported<'_> {
         let bound = self.roster.by_edge().get(&node).map(|edge| edge.bound.clone()).unwrap_or_default();
         let sent_away = std::mem::take(&mut self.roster.sent_away);
         outages::record_lost(self.cx, &mut self.roster.edges, bound | &sent_away);
-        if self.roster.edges.get(node).is_some_and(|edge| !edge.told) {
+        if self.roster.edges.get(node).is_some_and(|edge| !edge.has_reported) {
             let unreported = self.roster.take_unreported();
             outages::record_lost(self.cx, &mut self.roster.edges, unreported.clone());
             let is_lost = |share: &TerminalNo| {
@@ -67,7 +67,9 @@ impl Unreported<'_> {
             }
             _ => {}
         }
-        if self.roster.connected.take_one_unreported(no, old.is_some()) && !self.roster.edges.all_told() {
+        if self.roster.connected.take_one_unreported(no, old.is_some())
+            && !self.roster.edges.all_have_reported()
+        {
             let shares = self.cx.tables.memberships(no).into_iter().map(|(share, _)| share);
             self.record_lost(shares.chain([no]).collect(), self.cx.term.inherited);
         }
@@ -77,11 +79,11 @@ impl Unreported<'_> {
     /// may overtake their edge's uncommitted receipts.
     pub(super) fn of_ended(&mut self, ended: &TerminalSet) {
         let pushes = self.in_flight_to(ended).chain(self.shares.held_by_any(ended)).collect();
-        self.record_exactly(pushes);
+        self.record_possibly_written(pushes);
     }
 
     /// Records that each of these pushes may have been written to its terminals or shares.
-    pub(super) fn record_exactly(&mut self, pushes: Vec<(PushId, TerminalSet)>) {
+    pub(super) fn record_possibly_written(&mut self, pushes: Vec<(PushId, TerminalSet)>) {
         if !self.is_possible() {
             return;
         }
@@ -110,7 +112,7 @@ impl Unreported<'_> {
         }
         exact.extend(self.shares.held_by_any(&edge.bound));
         self.record_lost(terminals, upto);
-        self.record_exactly(exact);
+        self.record_possibly_written(exact);
     }
 
     fn record_lost(&mut self, terminals: TerminalSet, upto: PushId) {

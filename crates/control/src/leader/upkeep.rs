@@ -47,8 +47,8 @@ impl Leader {
         }
     }
 
-    /// Starts the task that shares a queue of releases or expiries with `answered`, because it may have waited for that
-    /// task's step.
+    /// Releases and expiries each have two tasks, for ordinary and for costly pushes, which share a queue.
+    /// Starts the counterpart of `answered`, whose next push may have waited for that step.
     fn begin_other_task_of_queue(&mut self, answered: PeriodicTask) {
         match answered {
             PeriodicTask::ReleasePushes => self.begin_task(PeriodicTask::ReleaseCostly),
@@ -64,7 +64,7 @@ impl Leader {
     /// log entries.
     pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &Answer) {
         let began_ms = self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
-        self.periodic_tasks.go_on(task);
+        self.periodic_tasks.make_due(task);
         if result.is_err() {
             return;
         }
@@ -79,7 +79,7 @@ impl Leader {
     /// Continues a search with its next page, once all proposals of the last page have completed.
     pub(super) fn page_answered(&mut self, task: PeriodicTask, result: &Answer) {
         self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
-        self.periodic_tasks.rest(self.cx.now, task);
+        self.periodic_tasks.make_due_after_pause(self.cx.now, task);
         if result.is_ok() {
             self.step(task);
             self.begin_other_task_of_queue(task);
@@ -145,9 +145,10 @@ impl Leader {
     }
 
     pub(super) fn deferred_answered(&mut self, result: &Answer) {
-        // A failed step may still be committed, and end the waits of unknown terminals. So all waiting pulls and Binds
-        // are retried after a failed step, the step that follows it, and the last step.
-        let follows_failure = std::mem::replace(&mut self.has_step_failed, result.is_err());
+        // A failed step may still be committed, and the leader then does not learn which terminals it freed.
+        // So all waiting pulls and Binds are retried after a failed step, the step that follows it, and the
+        // last step.
+        let follows_failure = std::mem::replace(&mut self.has_deferred_step_failed, result.is_err());
         let freed = match result {
             Ok(Applied::Continued { freed }) if !follows_failure && self.cx.tables.deferred_len() > 0 => {
                 Some(freed)
@@ -185,7 +186,7 @@ impl Leader {
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),
             PeriodicTask::EndLostConnections => due::end_lost_connections(cx, limit).map(awaited),
-            // The next leader may still wake these terminals.
+            // Do not hand over yet: the next leader may have the keys to wake these terminals.
             PeriodicTask::HandOver if cx.yields_for_keys => None,
             PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, turns, limit).map(awaited),
             PeriodicTask::RemoveApps => due::remove_app(cx, &self.roster, turns, limit).map(awaited),

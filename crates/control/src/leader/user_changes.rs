@@ -1,8 +1,8 @@
 //! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them.
 //! From level 9, a deletion and the registration of a connected client get such a list too.
 //!
-//! Apply counts the listed pushes as sent, and the others as dropped. So the list must stay complete until the command
-//! is applied: until then, these terminals cannot pull any push in the range of ids that the list covers. Newer pushes
+//! Apply counts the listed pushes as sent, and the others as dropped. To keep the list complete until the
+//! command is applied, these terminals cannot pull any push in the range of ids that it covers. Newer pushes
 //! count as sent for a connected terminal, so that dispatch never has to wait.
 
 use std::collections::BTreeMap;
@@ -48,7 +48,8 @@ impl UserChanges {
         if !roster.edges.are_writes_known() || self.terminals.len() >= TERMINALS_MAX {
             return HandedPushes::unknown(terminals);
         }
-        // No terminal is live during a pause, so the pushes that are not dispatched yet would have to be pulled too.
+        // While delivery is paused no terminal is live, so pushes that are not dispatched yet could only be
+        // pulled. The list can cover them too.
         let mut upto = if cx.is_delivery_paused { cx.tables.applied().last_push } else { dispatched };
         let after = cx.term.inherited.min(cx.tables.last_without_record());
         let (mut pushes, mut size) = (Vec::new(), 0);

@@ -14,7 +14,7 @@ use super::user_changes::UserChanges;
 /// The older pushes that a collapse replaces, each with the terminals for which it is replaced.
 pub(super) type Replaced = Vec<(PushId, TerminalSet)>;
 
-/// The limits on which stored pushes may be sent at this moment.
+/// Which stored pushes a pull or a share may be given at this moment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Offer<'a> {
     /// The last dispatched push. Later ones are sent when they are dispatched.
@@ -37,21 +37,21 @@ pub(super) struct Withheld {
 impl Withheld {
     /// Returns the push whose outcome must be known before `no` may be handed this row.
     pub(super) fn awaited_by(&self, row: &OwedRow, no: TerminalNo) -> Option<PushId> {
-        if self.is_from(row.of, no) || self.user_changes.withholds(row.head.id(), no) {
+        if self.withholds(row.of, no) || self.user_changes.withholds(row.head.id(), no) {
             return Some(row.of);
         }
         Some(row.head.id()).filter(|push| self.drops.get(push).is_some_and(|nos| nos.contains(no)))
     }
 
     /// Returns whether a recall, collapse or logout that is being committed withholds `push` from `no`.
-    pub(super) fn is_from(&self, push: PushId, no: TerminalNo) -> bool {
+    pub(super) fn withholds(&self, push: PushId, no: TerminalNo) -> bool {
         let of = |(old, nos): &(PushId, TerminalSet)| *old == push && nos.contains(no);
         let logs_out = self.log_outs.get(&no).is_some_and(|pushes| pushes.contains(&push));
         logs_out || self.is_recalling(push) || self.collapses.values().flatten().any(of)
     }
 
     /// Returns whether a recall, collapse or logout that is being committed withholds `push` from any of `nos`.
-    pub(super) fn is_from_any(&self, push: PushId, nos: &TerminalSet) -> bool {
+    pub(super) fn withholds_from_any(&self, push: PushId, nos: &TerminalSet) -> bool {
         let of = |(old, from): &(PushId, TerminalSet)| *old == push && from.intersection_len(nos) > 0;
         let logs_out = self.log_outs.iter().any(|(no, pushes)| nos.contains(*no) && pushes.contains(&push));
         logs_out || self.is_recalling(push) || self.collapses.values().flatten().any(of)

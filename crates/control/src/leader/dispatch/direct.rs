@@ -1,7 +1,6 @@
 //! Dispatches pushes that are for a few terminals each, in bundles and without decoding their messages.
 //!
-//! If a push needs more than that for any of its terminals, such as a wait, a trace or an older edge, it is decoded and
-//! dispatched like any other.
+//! A push that must wait, may be traced or goes to an older edge is decoded and dispatched like any other.
 
 use cluster_proto::{
     AppId, Feature, TerminalSet,
@@ -24,7 +23,6 @@ struct Unsent {
     message_len: usize,
 }
 
-/// Where a push goes for one of its targets.
 #[derive(Clone, Copy)]
 enum Route {
     Link(LinkId),
@@ -128,7 +126,7 @@ impl Dispatcher<'_> {
         true
     }
 
-    /// Returns whether nothing must be read, decided or sent before this push.
+    /// Returns whether this push is next in order, and can be sent now exactly as its hint describes it.
     fn is_next(&mut self, &DirectPush { push, target, expires_at_ms, .. }: &DirectPush) -> bool {
         let target = TerminalSet::one(target);
         self.state.last == before(push)
@@ -137,7 +135,7 @@ impl Dispatcher<'_> {
             && self.state.following.front().is_none_or(|(after, _)| *after >= push)
             && !self.has_expired(expires_at_ms)
             && !self.state.is_outdated(push, &target)
-            && !self.withheld.is_from_any(push, &target)
+            && !self.withheld.withholds_from_any(push, &target)
             && !self.flight.roster.connected.holds_back(&self.cx.tables, &target)
     }
 

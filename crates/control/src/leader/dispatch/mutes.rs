@@ -14,9 +14,8 @@ use crate::{
     quiet,
 };
 
-/// Sets how long the leader reuses its check of which terminals on an edge are in quiet hours: 1 ms for every this many
-/// terminals. Otherwise a stream of pushes could keep the leader busy with checks. A terminal whose profile changes
-/// meanwhile is checked again.
+/// A check of which terminals on an edge are in quiet hours is reused for 1 ms per this many terminals.
+/// Otherwise a stream of pushes could keep the leader busy with checks.
 const TERMINALS_PER_MS: u64 = 1_000;
 
 /// The recent checks of which terminals are in quiet hours, kept for reuse. There is at most one per link and app.
@@ -49,7 +48,8 @@ impl Mutes {
             cx.tables.profile_changes(earlier.as_ref().map(|checked| checked.profile_changes));
         let (mut checked, is_addition) = match earlier.zip(changed) {
             Some((mut checked, changed)) => {
-                // The edge can unmute a terminal only by replacing its set.
+                // If a muted terminal's profile has changed, resend the whole set: an addition cannot unmute
+                // it.
                 let is_addition = checked.quiet.intersection_len(&changed) == 0;
                 checked.terminals -= &changed;
                 checked.quiet -= &changed;

@@ -25,7 +25,6 @@ use crate::leader::{
     roster::Roster,
 };
 
-/// The messages of an edge's bundle, with their predecessors and options.
 type Received<'a> = (&'a Bundle<BundledPublish>, Vec<Option<Predecessor>>, &'a [Option<PublishOptions>]);
 
 impl Lanes {
@@ -83,7 +82,7 @@ impl Lanes {
     }
 }
 
-/// Does for each message what [`super::published`] does for one.
+/// Handles the result of a bundle's proposal, as [`super::published`] does for a single message.
 pub(in crate::leader) fn published(
     cx: &mut Context,
     edges: &Edges,
@@ -116,7 +115,7 @@ pub(in crate::leader) fn published(
         dispatch.precedence.answered(publisher, push);
         if relay.has_best_effort_subscribers(message, |node| Some(node) == own) {
             results.deferred |= 1 << index;
-            // A repeated QoS 2 message has the id of an earlier push.
+            // Take the maximum, because a repeated QoS 2 message has the id of an earlier push.
             deferred_upto = deferred_upto.max(Some(push));
         } else if has_no_audience && !relay.has_best_effort_subscribers(message, |_| true) {
             results.set(index, Ok(PublishOutcome::NoSubscribers));

@@ -103,7 +103,7 @@ fn stale_bits(bundle: &PublishingBundle) -> u64 {
     stale.fold(0, |bits, (index, _)| bits | 1 << index)
 }
 
-/// Returns the positions in `whole.pushes` at which the second and later parts begin.
+/// Returns the indexes in `whole.pushes` at which the bundle must be split.
 fn starts_of_later_parts(cx: &Context, whole: &AcceptBundle) -> Vec<usize> {
     let (mut starts, mut weight) = (Vec::new(), 0);
     if !cx.tables.has(Feature::DeferredWork) {

@@ -1,10 +1,11 @@
 //! Ensures, from level 9, that only one member's session can resume the QoS 2 PUBLISH of a share's push
 //! ([MQTT-4.8.2-5]).
 //!
-//! A `Begin` can reach the log after the end of its connection, and its edge may be lost before it sends `Complete`. So
-//! the leader decides who keeps the push at the time when it proposes the `Begin`. If another member may have the push,
-//! the exchange is recorded as ending without PUBLISH. Otherwise the push is given to no other member until the tables
-//! show the step's outcome. If the member's session has ended by then, apply settles the push as sent.
+//! `Begin` is the step with which an edge logs the start of a QoS 2 exchange. It can reach the log after its
+//! connection has ended, and the edge may be lost before it sends `Complete`. So the leader decides who keeps
+//! the push at the time when it proposes the `Begin`. If another member may have the push, the exchange is
+//! recorded as ending without PUBLISH. Otherwise the push is given to no other member until the `Begin` is
+//! applied or has failed. If the member's session has ended by then, apply settles the push as sent.
 
 use cluster_proto::{
     Feature, NodeId, PushId, TerminalNo,
@@ -15,7 +16,6 @@ use raft_store::{Command, CommandBody};
 use super::Shares;
 use crate::leader::{context::Context, event::LinkId, output::Waiting, roster::Roster};
 
-/// A `Begin` for a share that is on its way into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProposedBegin {
     member: TerminalNo,
@@ -44,7 +44,7 @@ impl Shares {
             {
                 Some(holder) => holder != step.no && !self.is_held_for_ended(cx, share, push, step.no),
                 // An earlier leader may have given the push to a member whose edge has yet to resume.
-                None => !roster.edges.all_told() && !roster.is_bound_at(step.no, node),
+                None => !roster.edges.all_have_reported() && !roster.is_bound_at(step.no, node),
             };
             if !is_contested {
                 self.begins
@@ -79,8 +79,8 @@ impl Shares {
                 self.begins.remove(&key);
             }
         }
-        // An applied `Begin` records no exchange if its connection had lost the session by then. So check that the
-        // exchanges exist, or their pushes would stay with these members.
+        // Apply ignores a `Begin` whose connection has lost the session. Check that each exchange exists,
+        // because its push would otherwise stay assigned to that member.
         self.check_found_begun(cx, |member| {
             steps.iter().any(|step| step.no == member && share_begun_in(step).is_some())
         });
@@ -92,7 +92,6 @@ impl Shares {
     }
 }
 
-/// Returns the push and the share, if the step begins a delivery for a share.
 fn share_begun_in(step: &ExchangeStep) -> Option<(PushId, TerminalNo)> {
     match step.step {
         Step::Begin { push, target } if target != step.no && !push.is_retained() => Some((push, target)),

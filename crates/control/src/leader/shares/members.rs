@@ -1,10 +1,10 @@
-//! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes that they
-//! hold.
+//! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes
+//! that they hold (were assigned, and have neither acknowledged nor given back).
 //!
-//! The pushes of a member that disconnects go to other members, in order and ahead of newer pushes. From level 9, that
-//! happens at the member's `Unbind`, which follows the receipts for all that was written to it. A push that was still
-//! on its way to the edge cannot reach the member's next connection, because it arrives before the page that makes that
-//! connection live.
+//! The pushes of a member that disconnects go to other members, in order and ahead of newer pushes. From
+//! level 9, that happens at the member's `Unbind`, which follows the receipts for all that was written to it.
+//! A push that was still on its way to the edge cannot reach the member's next connection: it arrives before
+//! that connection is live.
 //!
 //! Below level 9, or if the leader ends the binding itself, the leader first waits 400 ms for the last receipts.
 
@@ -23,7 +23,7 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 const LEAVING_MS: u64 = 400;
 /// How long a share's push is kept from all members while an edge may still send a receipt that settles it. Used after
 /// a resume that reports the push without its member, and after the member's connection is closed or superseded. With
-/// `InPlace::ReceiptFrom`, the time starts only when a receipt reports a QoS 2 push as `Unacknowledged`.
+/// `HoldReason::ReceiptFrom`, the time starts only when a receipt reports a QoS 2 push as `Unacknowledged`.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// A member whose connection has ended. It keeps its pushes until its last receipts have had time to arrive.
@@ -31,20 +31,20 @@ const REPORTED_RECEIPT_MS: u64 = 10_000;
 pub(super) struct Leaving {
     at_ms: u64,
     edge: NodeId,
-    /// Whether every push that the member still holds after its last receipts was written. This is so if its edge has
-    /// reported that the session ends with the connection, because the edge first returns the unwritten pushes.
-    has_written_rest: bool,
+    /// Whether the pushes that the member still holds after its last receipts were all written. That is known
+    /// if the session ended with the connection, because the edge then gives back the unwritten ones first.
+    held_pushes_were_written: bool,
 }
 
 /// Why a share itself is recorded as the holder of a push, which keeps the push from being assigned to any member.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum InPlace {
+pub(super) enum HoldReason {
     /// The member has reconnected, and the receipts of its last connection may still come.
     Reconnected(Leaving),
     /// An edge has reported a receipt in its Resume, and this leader never knew the member.
     ReportedReceipt { until_ms: u64 },
-    /// A receipt is awaited from `edge`, over a link of level 9. The wait ends with the receipt, or when that edge
-    /// resumes again or is lost.
+    /// A receipt is awaited from `edge`, which has level 9 and so is sure to send one. The wait ends with the
+    /// receipt, or when that edge resumes again or is lost.
     ReceiptFrom {
         edge: NodeId,
         /// Whether the member may have had no persistent session, so that the log may lack a QoS 2 exchange that it
@@ -55,7 +55,7 @@ pub(super) enum InPlace {
     Closing { until_ms: u64 },
 }
 
-impl InPlace {
+impl HoldReason {
     fn until_ms(self) -> u64 {
         match self {
             Self::Reconnected(leaving) => leaving.at_ms,
@@ -173,24 +173,25 @@ impl Shares {
         now: Now,
         no: TerminalNo,
         edge: NodeId,
-        has_written_rest: bool,
+        held_pushes_were_written: bool,
     ) {
         if self.turns.is_member(no) {
             self.turns.disconnect(no);
-            self.leaving.insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, has_written_rest });
+            self.leaving
+                .insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, held_pushes_were_written });
         }
     }
 
-    /// Returns the pushes of a member's previous connection to their shares when the terminal is bound again. If
-    /// `present`, its session continues, and the caller must then `claim` the deliveries that it resumes. Otherwise the
-    /// pushes whose QoS 2 exchange had begun are settled.
+    /// Gives the pushes of a member's previous connection back to their shares when the terminal is bound
+    /// again. If `present` (the session continues), the caller must then `claim` the deliveries that it
+    /// resumes. Otherwise the pushes whose QoS 2 exchange had begun are settled.
     pub(in crate::leader) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
         // Until the last receipts arrive, it is unknown whether these QoS 2 pushes were written, so no other member may
         // get them.
-        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| leaving.has_written_rest) {
+        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| leaving.held_pushes_were_written) {
             for (push, share) in self.turns.held_with_qos_2(no) {
                 self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), InPlace::Reconnected(leaving));
+                self.held_in_place.insert((push, share), HoldReason::Reconnected(leaving));
             }
         }
         if present {
@@ -221,7 +222,7 @@ impl Shares {
     }
 
     /// Removes a member whose connection a resuming edge is told to close. Its QoS 2 pushes that only that edge knows
-    /// about (`held_exclusively`) are not reassigned until [`Self::restore`] knows whether the edge has them.
+    /// about (`unrecorded_qos_2_pushes`) are not reassigned until [`Self::restore`] knows whether the edge has them.
     pub(in crate::leader) fn member_not_restored(
         &mut self,
         cx: &Context,
@@ -230,18 +231,20 @@ impl Shares {
         no: TerminalNo,
     ) {
         if reports_writes(cx, roster, node) {
-            for (push, share) in self.held_exclusively(cx, no) {
+            for (push, share) in self.unrecorded_qos_2_pushes(cx, no) {
                 self.turns.hold_in_place(share, push);
-                let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded: true };
+                let reason = HoldReason::ReceiptFrom { edge: node, is_unrecorded: true };
                 self.held_in_place.insert((push, share), reason);
             }
         }
         self.member_gone(no);
     }
 
-    /// Removes the members in `nos`, which a resuming edge no longer reports. Their shares keep their QoS 2 pushes, and
-    /// note whether the session was persistent, because a receipt names no member. Called just before
+    /// Removes the members in `nos`, which a resuming edge no longer reports. Must be called just before
     /// [`Self::restore`].
+    ///
+    /// Their QoS 2 pushes wait for that edge's receipts. A receipt names no member, so whether each member's
+    /// session was persistent is noted now.
     pub(in crate::leader) fn members_not_reported(
         &mut self,
         cx: &Context,
@@ -252,7 +255,7 @@ impl Shares {
         let gone: Vec<_> =
             self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
         for no in gone {
-            let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded: !records_exchanges(cx, no) };
+            let reason = HoldReason::ReceiptFrom { edge: node, is_unrecorded: !records_exchanges(cx, no) };
             for (push, share) in self.turns.held_with_qos_2(no) {
                 self.turns.hold_in_place(share, push);
                 self.held_in_place.insert((push, share), reason);
@@ -276,7 +279,7 @@ impl Shares {
             let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
             for (push, share) in with_qos_2(cx, self.turns.held(no).collect()) {
                 self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), InPlace::ReportedReceipt { until_ms });
+                self.held_in_place.insert((push, share), HoldReason::ReportedReceipt { until_ms });
             }
         }
         self.member_gone(no);
@@ -297,15 +300,15 @@ impl Shares {
         // A connection that was not restored is being closed. Below level 9, it may send no receipt for what it has.
         let (reported, closing): (Vec<&HeldForShare>, Vec<&HeldForShare>) =
             reported.iter().partition(|(held, _)| roster.is_bound_at(held.member, node));
-        let mut told: BTreeSet<(PushId, TerminalNo)> =
+        let mut unclaimed: BTreeSet<(PushId, TerminalNo)> =
             reported.iter().map(|(held, _)| (held.push, held.share)).collect();
         // An uncommitted receipt names only the share, not the member.
         let shares = cx.tables.share_numbers();
         for (push, set) in in_flight {
-            told.extend((set & &shares).iter().map(|share| (*push, share)));
+            unclaimed.extend((set & &shares).iter().map(|share| (*push, share)));
         }
         for member in &members {
-            self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
+            self.turns.has_only(*member, |push, share| unclaimed.contains(&(push, share)));
         }
         let awaited = self.take_awaited_from(node);
         for &(push, share) in awaited.keys() {
@@ -317,14 +320,14 @@ impl Shares {
                 true => self.turns.set_assignment(held.share, held.push, assignment),
                 false => conflicts.push(Deliver::Reclaim(held, assignment)),
             }
-            told.remove(&(held.push, held.share));
+            unclaimed.remove(&(held.push, held.share));
         }
         let reports_writes = reports_writes(cx, roster, node);
         for &(SharedInFlight { push, share, member }, assignment) in closing {
             if reports_writes && self.turns.holder(share, push).is_none() && has_qos_2(cx, push) {
                 let known = awaited.get(&(push, share)).copied();
                 let is_unrecorded = known.unwrap_or_else(|| !records_exchanges(cx, member));
-                let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded };
+                let reason = HoldReason::ReceiptFrom { edge: node, is_unrecorded };
                 self.await_receipt(cx, handed, share, push, reason);
                 self.turns.set_assignment(share, push, assignment);
             }
@@ -335,7 +338,7 @@ impl Shares {
             roster.edges.get(node).is_some_and(|edge| edge.supports(Feature::ExactOutcomes));
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
-        for (push, share) in told {
+        for (push, share) in unclaimed {
             // The member is unknown, but no other may get the push until the receipt arrives.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
@@ -347,18 +350,18 @@ impl Shares {
                                 *by_share.entry(share).or_insert_with(|| !all_record_exchanges(cx, share))
                             }
                         };
-                        let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded };
+                        let reason = HoldReason::ReceiptFrom { edge: node, is_unrecorded };
                         self.await_receipt(cx, handed, share, push, reason)
                     }
                     Some(member) => drop(self.claim(cx, handed, share, push, *member, false)),
                     None => {
-                        self.await_receipt(cx, handed, share, push, InPlace::ReportedReceipt { until_ms })
+                        self.await_receipt(cx, handed, share, push, HoldReason::ReportedReceipt { until_ms })
                     }
                 }
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
-                // An edge does not report a push whose only receipt names an assignment, so this push's receipt will
-                // name none.
+                // The receipt that is to come names no assignment, because otherwise the edge would not have
+                // reported the push. Clear the assignment, so that the receipt is not ignored as outdated.
                 self.turns.set_assignment(share, push, None);
             }
         }
@@ -373,7 +376,7 @@ impl Shares {
         handed: &mut Handed,
         share: TerminalNo,
         push: PushId,
-        reason: InPlace,
+        reason: HoldReason,
     ) {
         // A push whose exchange has begun stays with that member anyway.
         if cx.tables.begun_by(push, share).is_none() {
@@ -387,9 +390,9 @@ impl Shares {
     fn take_awaited_from(&mut self, node: NodeId) -> BTreeMap<(PushId, TerminalNo), bool> {
         let ended = self
             .held_in_place
-            .extract_if(.., |_, it| matches!(it, InPlace::ReceiptFrom { edge, .. } if *edge == node));
+            .extract_if(.., |_, it| matches!(it, HoldReason::ReceiptFrom { edge, .. } if *edge == node));
         ended
-            .map(|(key, reason)| (key, matches!(reason, InPlace::ReceiptFrom { is_unrecorded: true, .. })))
+            .map(|(key, reason)| (key, matches!(reason, HoldReason::ReceiptFrom { is_unrecorded: true, .. })))
             .filter(|((push, share), _)| self.turns.holder(*share, *push) == Some(*share))
             .collect()
     }
@@ -410,12 +413,12 @@ impl Shares {
                 let is_settled =
                     of_push.iter().any(|it| it.outcome.state().is_some() && it.terminals.contains(share));
                 if let Some(reason) = self.held_in_place.get_mut(&(item.push, share))
-                    && matches!(reason, InPlace::ReceiptFrom { edge, .. } if *edge == node)
+                    && matches!(reason, HoldReason::ReceiptFrom { edge, .. } if *edge == node)
                     && !is_settled
                 {
-                    // With QoS 2, a receipt that settles the push may begin the next batch.
+                    // With QoS 2, the edge's next batch of receipts may still settle the push.
                     let wait_ms = if has_qos_2(cx, item.push) { REPORTED_RECEIPT_MS } else { 0 };
-                    *reason = InPlace::ReportedReceipt { until_ms: cx.now.mono_ms + wait_ms };
+                    *reason = HoldReason::ReportedReceipt { until_ms: cx.now.mono_ms + wait_ms };
                 }
             }
         }
@@ -438,7 +441,11 @@ impl Shares {
         self.turns.holder(share, push) == Some(share)
             && matches!(
                 self.held_in_place.get(&(push, share)),
-                Some(InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom { .. } | InPlace::Closing { .. })
+                Some(
+                    HoldReason::ReportedReceipt { .. }
+                        | HoldReason::ReceiptFrom { .. }
+                        | HoldReason::Closing { .. }
+                )
             )
     }
 
@@ -452,17 +459,16 @@ impl Shares {
         member: TerminalNo,
     ) -> bool {
         self.turns.holder(share, push) == Some(share)
-            && matches!(self.held_in_place.get(&(push, share)), Some(InPlace::Closing { .. }))
+            && matches!(self.held_in_place.get(&(push, share)), Some(HoldReason::Closing { .. }))
             && !records_exchanges(cx, member)
     }
 
-    /// Returns a member's pushes to their shares at once, without waiting for its receipts.
+    /// Gives a member's pushes back to their shares at once, without waiting for its receipts.
     pub(in crate::leader) fn member_gone(&mut self, no: TerminalNo) {
         self.leaving.remove(&no);
         self.turns.gone(no);
     }
 
-    /// Calls `member_gone` for the members in `nos` that are not bound any more.
     pub(in crate::leader) fn members_gone(&mut self, roster: &Roster, nos: &TerminalSet) {
         let gone: Vec<_> =
             self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
@@ -500,11 +506,11 @@ impl Shares {
         for ((push, share), reason) in over {
             if self.turns.holder(share, push) == Some(share) {
                 match reason {
-                    InPlace::Reconnected(leaving) => {
+                    HoldReason::Reconnected(leaving) => {
                         self.settle_written(cx, roster, leaving, vec![(push, share)])
                     }
-                    InPlace::Closing { .. } => self.settle_as_sent(cx, vec![(push, share)]),
-                    InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom { .. } => {}
+                    HoldReason::Closing { .. } => self.settle_as_sent(cx, vec![(push, share)]),
+                    HoldReason::ReportedReceipt { .. } | HoldReason::ReceiptFrom { .. } => {}
                 }
                 self.turns.give_back(share, push);
             }
@@ -521,10 +527,11 @@ impl Shares {
         }
     }
 
-    /// Settles as sent the QoS 2 pushes that a departed member still holds. They were written, because its edge has
-    /// returned the rest, so no other member may get them ([MQTT-4.8.2-5]). This is not needed for a persistent
-    /// session, which records the deliveries that it begins, or for an edge newer than 0.2.0, which settles such a push
-    /// itself.
+    /// Settles as sent the QoS 2 pushes that a departed member still holds. Its edge has given back the
+    /// unwritten ones, so these were written, and no other member may get them ([MQTT-4.8.2-5]).
+    ///
+    /// This matters only for a non-persistent session on an edge of version 0.2.0 or older. A newer edge
+    /// settles such pushes itself, and a persistent session records its exchanges.
     fn settle_written(
         &mut self,
         cx: &Context,
@@ -532,14 +539,14 @@ impl Shares {
         leaving: Leaving,
         held: Vec<(PushId, TerminalNo)>,
     ) {
-        if leaving.has_written_rest && roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
+        if leaving.held_pushes_were_written && roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
             self.settle_as_sent(cx, with_qos_2(cx, held));
         }
     }
 
     /// Returns the QoS 2 pushes that a member without a persistent session holds, each with its share. Such a session
     /// records no exchanges, so only the member's edge knows whether they were written.
-    pub(in crate::leader) fn held_exclusively(
+    pub(in crate::leader) fn unrecorded_qos_2_pushes(
         &self,
         cx: &Context,
         member: TerminalNo,
@@ -568,7 +575,7 @@ impl Shares {
     /// report whether they were written. They must go to no other member ([MQTT-4.8.2-5]).
     pub(in crate::leader) fn members_lost(&mut self, cx: &Context, terminals: &TerminalSet) {
         let members = self.turns.members().filter(|no| terminals.contains(*no));
-        let held = members.flat_map(|member| self.held_exclusively(cx, member)).collect();
+        let held = members.flat_map(|member| self.unrecorded_qos_2_pushes(cx, member)).collect();
         self.settle_as_sent(cx, held);
     }
 
@@ -576,9 +583,9 @@ impl Shares {
     /// receipt may arrive. Called when the leader closes the member's connection and forgets its binding.
     pub(in crate::leader) fn member_closing(&mut self, cx: &Context, member: TerminalNo) {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
-        for (push, share) in self.held_exclusively(cx, member) {
+        for (push, share) in self.unrecorded_qos_2_pushes(cx, member) {
             self.turns.hold_in_place(share, push);
-            self.held_in_place.insert((push, share), InPlace::Closing { until_ms });
+            self.held_in_place.insert((push, share), HoldReason::Closing { until_ms });
         }
     }
 
@@ -593,8 +600,8 @@ impl Shares {
         self.found_begun.push((held, cx.tables.session(held.member).map(|it| it.session)));
     }
 
-    /// Checks the exchanges in `found_begun` of the selected members. A push returns to its share if its exchange has
-    /// ended without PUBLISH, and is settled if the member's session has ended.
+    /// Checks the exchanges in `found_begun` of the selected members. A push goes back to its share if its
+    /// exchange has ended without PUBLISH, and is settled if the member's session has ended.
     pub(super) fn check_found_begun(&mut self, cx: &Context, is_selected: impl Fn(TerminalNo) -> bool) {
         self.found_begun.retain(|&(SharedInFlight { push, share, member }, session)| {
             if !is_selected(member) {
@@ -617,7 +624,7 @@ impl Shares {
     }
 
     /// Forgets the begun QoS 2 exchanges of disconnected members once the push is settled or the session has ended.
-    pub(in crate::leader) fn check_absent_members(&mut self, cx: &mut Context) {
+    pub(in crate::leader) fn check_disconnected_members(&mut self, cx: &mut Context) {
         self.check_found_begun(cx, |_| true);
         for (member, held) in self.turns.absent() {
             if self.leaving.contains_key(&member) || self.turns.numbers().contains(member) {
@@ -659,7 +666,6 @@ fn records_exchanges(cx: &Context, member: TerminalNo) -> bool {
     cx.tables.session(member).is_some_and(|it| it.expiry_s != 0)
 }
 
-/// Returns whether every member of a share has a persistent session.
 fn all_record_exchanges(cx: &Context, share: TerminalNo) -> bool {
     cx.tables.share_members(share).iter().all(|(member, _)| records_exchanges(cx, *member))
 }
@@ -673,7 +679,6 @@ fn outcome_of_begun(cx: &Context) -> Outcome {
     }
 }
 
-/// Returns a receipt with `outcome` for each pair of push and share in `held` that is still pending.
 fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> Vec<Receipt> {
     held.into_iter()
         .filter(|(push, share)| cx.tables.is_pending(*push, *share))

@@ -1,14 +1,16 @@
 //! Delivers pushes to shared subscriptions (shares). The state machine in `fabric_core::link::shares` chooses the
 //! member; this module feeds it from the tables, and sends its decisions to the edges.
 //!
-//! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to an edge and
-//! never counts as online: each push goes to one of its members, and each QoS 0 message to one live member.
+//! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to
+//! an edge and never counts as online: each push is assigned to one member, which is called its holder until
+//! it acknowledges the push or gives it back, and each QoS 0 message to one live member.
 //!
-//! On a link of level 8, each assignment of a push to a member has a number, so that a late response to an old
-//! assignment does not take the push from its next member. A member that returns a push is skipped until its next
-//! receipt, or for 200 ms.
+//! From level 8 on, each assignment of a push to a member has a number, so that a late response to an old
+//! assignment does not take the push from its next member. A member that gives a push back is skipped until
+//! its next receipt, or for 200 ms.
 //!
-//! On a link of level 9, small messages travel in bundles, and the edge returns credit for each acknowledgement.
+//! From level 9 on, small messages travel in bundles, and the edge reports each acknowledgement at once as
+//! credit, which frees room in the member's window.
 
 mod begins;
 mod bundles;
@@ -54,7 +56,7 @@ pub(super) struct Shares {
     /// The members whose connection has ended, and whose last receipts may still arrive.
     leaving: BTreeMap<TerminalNo, members::Leaving>,
     /// The pushes that must not be assigned for now, by push and share. The share itself is recorded as their holder.
-    held_in_place: BTreeMap<(PushId, TerminalNo), members::InPlace>,
+    held_in_place: BTreeMap<(PushId, TerminalNo), members::HoldReason>,
     /// The members that are assigned no pushes, each with the number of its UNSUBSCRIBE requests that are being
     /// committed.
     paused: BTreeMap<TerminalNo, u32>,
@@ -71,7 +73,6 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    /// See [`ShareTurns::after`].
     pub(super) fn after(inherited: PushId) -> Self {
         Self { turns: ShareTurns::after(inherited), ..Self::default() }
     }
@@ -89,7 +90,6 @@ impl Shares {
         self.turns.holder(share, push)
     }
 
-    /// Returns what these members hold: each push with its share.
     pub(super) fn held_by_any(&self, members: &TerminalSet) -> impl Iterator<Item = (PushId, TerminalSet)> {
         let members: Vec<_> = match members.only() {
             Some(member) => vec![member],
@@ -104,10 +104,8 @@ impl Shares {
         self.turns.is_unwritten(share, push)
     }
 
-    // ------------------------------------------------------------ assigning pushes
-
     /// Records that every edge has reported what its members hold, so that earlier leaders' pushes can be assigned.
-    pub(super) fn set_whole(&mut self) {
+    pub(super) fn all_edges_reported(&mut self) {
         self.turns.set_whole();
     }
 
@@ -360,8 +358,6 @@ impl Shares {
         Some((roster.link_of(member)?, member))
     }
 
-    // ------------------------------------------------------------ receipts
-
     /// Frees places in the windows of the members that are bound over this link.
     pub(super) fn credit(&mut self, roster: &Roster, link: LinkId, credits: &[Credit]) {
         for credit in credits.iter().filter(|credit| roster.link_of(credit.member) == Some(link)) {
@@ -369,8 +365,8 @@ impl Shares {
         }
     }
 
-    /// Filters the receipts with which edges return shares' pushes: removes those for assignments that have ended, and
-    /// turns the other `Returned` outcomes into `NotWritten`.
+    /// Filters the receipts with which edges give back shares' pushes unwritten. Removes those for outdated
+    /// assignments, and turns the remaining `Returned` outcomes into `NotWritten`.
     pub(super) fn screen(&self, items: &mut Vec<Receipt>) {
         items.retain_mut(|item| {
             let named = match item.outcome {
@@ -389,7 +385,8 @@ impl Shares {
         });
     }
 
-    /// Handles an edge's committed receipts: frees room in the windows, and returns unwritten pushes to their shares.
+    /// Handles an edge's committed receipts: frees room in the windows, and gives unwritten pushes back to
+    /// their shares.
     pub(super) fn receipts_committed(
         &mut self,
         cx: &mut Context,
@@ -419,8 +416,9 @@ impl Shares {
             }
         }
         if !self.found_begun.is_empty() {
-            // An edge returns a push in `found_begun` under an assignment that this leader does not know, so check
-            // those pushes now, before the session may end.
+            // This leader does not know the assignments of the pushes in `found_begun`, so it ignores the
+            // receipts that give them back. Check their exchanges in the tables now, before the member's
+            // session can end.
             let completed = receipts.steps.iter().filter(|step| step.step == Step::Complete);
             let members: BTreeSet<_> = completed.map(|step| step.no).collect();
             self.check_found_begun(cx, |member| members.contains(&member));
@@ -437,8 +435,9 @@ impl Shares {
     ) {
         let push = item.push;
         if item.outcome == Outcome::NotWritten {
-            // The receipt of an earlier holder does not concern the present one. A disconnected member keeps a push
-            // only for its QoS 2 exchange, which the edge ends before it returns the push.
+            // Ignore the receipt if it can only be from an earlier holder. A disconnected member holds a push
+            // only while its QoS 2 exchange exists, and the edge ends that exchange before it gives the push
+            // back.
             let holder = self.turns.holder(share, push).filter(|no| {
                 roster.is_bound_at(*no, node)
                     || self.leaving.contains_key(no)

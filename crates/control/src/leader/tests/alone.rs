@@ -14,7 +14,6 @@ const LINK: LinkId = LinkId(1);
 const EPOCH: Epoch = Epoch { term: 1, counter: 1 };
 const BINDING: Binding = Binding { app: APP, edge: EDGE, epoch: EPOCH, live: false };
 
-/// What a state machine needs in a test: tables with one app, and one live edge.
 struct Bench {
     cx: Context,
     roster: Roster,
@@ -87,7 +86,7 @@ fn after(ms: u64) -> Now {
     Now { mono_ms: START.mono_ms + ms, wall_ms: START.wall_ms + ms }
 }
 
-fn asked(request: u64) -> BindRequest {
+fn bind_request(request: u64) -> BindRequest {
     let bind = Bind {
         app: APP,
         terminal: tv(0),
@@ -99,7 +98,7 @@ fn asked(request: u64) -> BindRequest {
         after_receipts: 0,
         will: None,
     };
-    BindRequest { link: LINK, edge: EDGE, request, bind, own_rules: None, ordered: None }
+    BindRequest { link: LINK, edge: EDGE, request, bind, own_rules: None, close_requested: None }
 }
 
 fn subscribe(filter: &str, seq: u64) -> Subscribe {
@@ -158,7 +157,7 @@ fn a_pull_waits_at_a_withheld_push_and_is_answered_once() {
 fn a_queued_takeover_gets_its_turn_with_the_last_receipt_of_the_old_edge() {
     let (mut queue, key, old) = (BindQueue::default(), (APP, tv(0)), NodeId(2));
     queue.edge_greeted(old);
-    assert!(!queue.begin(START, &key, asked(1), Some(Binding { edge: old, ..BINDING })));
+    assert!(!queue.begin(START, &key, bind_request(1), Some(Binding { edge: old, ..BINDING })));
     assert!(!queue.advance(&key), "the old edge has not answered");
     assert_eq!(queue.unbound(START, old, EPOCH, 7, None).as_ref(), Some(&key));
     assert!(!queue.advance(&key));
@@ -174,8 +173,8 @@ fn a_takeover_waits_longer_while_the_old_connections_disconnect_may_be_queued() 
     let (mut queue, key, old) = (BindQueue::default(), (APP, tv(0)), NodeId(2));
     let at = |ms| Now { mono_ms: START.mono_ms + ms, ..START };
     queue.edge_greeted(old);
-    queue.begin(START, &key, asked(1), Some(Binding { edge: old, ..BINDING }));
-    queue.sessions_wait(at(9_000));
+    queue.begin(START, &key, bind_request(1), Some(Binding { edge: old, ..BINDING }));
+    queue.extend_takeovers(at(9_000));
     queue.expire_waits(at(10_000));
     assert!(!queue.wants_turn());
     queue.expire_waits(at(11_000));
@@ -185,9 +184,9 @@ fn a_takeover_waits_longer_while_the_old_connections_disconnect_may_be_queued() 
 #[test]
 fn only_the_newest_bind_waits_behind_the_one_under_way() {
     let (mut queue, mut out, key) = (BindQueue::default(), Output::default(), (APP, tv(0)));
-    queue.begin(START, &key, asked(1), None);
-    assert!(queue.begin_or_queue(&mut out, &key, asked(2)).is_none());
-    assert!(queue.begin_or_queue(&mut out, &key, asked(3)).is_none());
+    queue.begin(START, &key, bind_request(1), None);
+    assert!(queue.begin_or_queue(&mut out, &key, bind_request(2)).is_none());
+    assert!(queue.begin_or_queue(&mut out, &key, bind_request(3)).is_none());
     let [Action::Session(_, reply)] = &out.take()[..] else { panic!("one reply") };
     assert!(matches!(
         reply,
@@ -221,8 +220,8 @@ fn a_push_is_withheld_until_one_recall_is_done_or_all_have_failed() {
     let (mut withheld, push, no) = (Withheld::default(), PushId(1), TerminalNo(1));
     for (recalls, is_done) in [(3, true), (2, false)] {
         (0..recalls).for_each(|_| withheld.begin_recall(push));
-        assert!(!withheld.end_recall(push, false) && withheld.is_from(push, no));
-        assert!(withheld.end_recall(push, is_done) && !withheld.is_from(push, no));
+        assert!(!withheld.end_recall(push, false) && withheld.withholds(push, no));
+        assert!(withheld.end_recall(push, is_done) && !withheld.withholds(push, no));
     }
 }
 
@@ -239,10 +238,10 @@ fn a_collapse_withholds_the_older_push_from_those_who_cannot_have_it() {
     });
     let flight = InFlightPushes::new(&b.roster, &mut b.handed, &mut shares);
     collapse::begin(&mut b.cx, &flight, &mut b.withheld, new);
-    assert!(!b.withheld.is_from(old, nos[0]), "it is catching up");
-    assert!(b.withheld.is_from(old, nos[1]));
+    assert!(!b.withheld.withholds(old, nos[0]), "it is catching up");
+    assert!(b.withheld.withholds(old, nos[1]));
     collapse::answered(&mut b.cx, &flight, &mut b.withheld, new, &Err(ProposeError::Full));
-    assert!(!b.withheld.is_from(old, nos[1]));
+    assert!(!b.withheld.withholds(old, nos[1]));
 }
 
 #[test]
@@ -262,13 +261,13 @@ fn an_inherited_qos_0_push_is_settled_once_unless_that_fails() {
 }
 
 #[test]
-fn a_chore_under_way_waits_for_its_answer_but_not_for_ever() {
+fn a_periodic_task_waits_for_its_result_for_at_most_10_s() {
     let (mut periodic_tasks, task) = (PeriodicTasks::new(START), PeriodicTask::PurgePushes);
     periodic_tasks.under_way(START, Default::default(), task);
     assert!(!periodic_tasks.begin(after(9_999), task));
     assert!(periodic_tasks.begin(after(10_000), task));
     periodic_tasks.under_way(after(10_000), Default::default(), task);
-    periodic_tasks.go_on(task);
+    periodic_tasks.make_due(task);
     assert!(periodic_tasks.begin(after(10_001), task));
 }
 
@@ -317,7 +316,7 @@ fn a_member_that_left_holds_its_push_while_its_receipts_may_come() {
     );
     b.commit_proposals();
     let (share, push) = (b.cx.tables.shares_of(no)[0], b.push(Audience::Topic, Qos::AtLeastOnce));
-    shares.set_whole();
+    shares.all_edges_reported();
     shares.refresh_member(&mut b.cx, &b.roster, &mut b.handed, no);
     shares.set_live(no, true);
     shares.serve(&mut b.cx, &b.roster, &mut b.handed, Offer { upto: push, withheld: &b.withheld });
@@ -330,7 +329,7 @@ fn a_member_that_left_holds_its_push_while_its_receipts_may_come() {
 }
 
 #[test]
-fn the_end_of_an_edges_earlier_life_does_not_end_its_present_one() {
+fn the_end_of_an_earlier_incarnation_does_not_end_the_current_one() {
     let mut b = Bench::new();
     let mut edges = Edges::new(&b.cx);
     assert!(edges.greet(&mut b.cx, process(LINK, 2)), "a new life");
@@ -340,7 +339,7 @@ fn the_end_of_an_edges_earlier_life_does_not_end_its_present_one() {
 }
 
 #[test]
-fn what_comes_on_the_link_of_a_displaced_rival_does_not_touch_the_newer_one() {
+fn events_of_a_replaced_duplicate_process_do_not_affect_the_newer_one() {
     let (mut duplicate, newer) = (DuplicateEdge::default(), LinkId(2));
     assert_eq!(duplicate.hold(process(LINK, 1)), None);
     assert_eq!(duplicate.hold(process(newer, 2)), Some(LINK));
@@ -394,7 +393,7 @@ fn an_app_without_a_burst_may_push_a_seconds_worth_at_once() {
 }
 
 #[test]
-fn who_was_seen_is_proposed_until_it_is_recorded_and_then_no_more() {
+fn a_seen_terminal_is_proposed_until_it_is_recorded() {
     let mut b = Bench::new();
     let (mut seen, no) = (Seen::new(0), b.register(1)[0]);
     seen.note(no);

@@ -38,7 +38,7 @@ fn connections_are_counted_in_the_whole_cluster_and_a_takeover_needs_no_place() 
 
 /// No push refers to the temporary number, so it is freed with the session that the new connection ends.
 #[test]
-fn a_takeover_of_a_client_with_a_lent_number_leaves_one_connection() {
+fn a_takeover_of_a_client_with_a_temporary_number_leaves_one_connection() {
     let mut w = World::new();
     let (a, b) = (w.link_edge(1), w.link_edge(2));
     quotas(&mut w, QuotaChange { connections: Some(1), ..QuotaChange::default() });
@@ -52,7 +52,7 @@ fn a_takeover_of_a_client_with_a_lent_number_leaves_one_connection() {
 
 /// A push refers to the temporary number, so the number stays assigned to this client.
 #[test]
-fn a_connection_with_a_lent_number_that_was_taken_over_does_not_come_back_with_its_edge() {
+fn a_replaced_connection_with_a_temporary_number_is_not_restored() {
     let mut w = World::new();
     let (a, b) = (w.link_edge(1), w.link_edge(2));
     let mut old = w.connect(a, w.bind("guest"));
@@ -70,7 +70,7 @@ fn a_connection_with_a_lent_number_that_was_taken_over_does_not_come_back_with_i
 }
 
 #[test]
-fn of_binds_under_way_at_once_no_more_get_a_place_than_there_are_and_the_others_leave_no_session_behind() {
+fn concurrent_binds_respect_the_quota_and_a_refused_one_leaves_no_session() {
     let mut w = World::new();
     w.register(&["tv-1", "tv-2"]);
     let a = w.link_edge(1);
@@ -101,7 +101,7 @@ fn of_binds_under_way_at_once_no_more_get_a_place_than_there_are_and_the_others_
 }
 
 #[test]
-fn an_app_publishes_no_faster_than_it_may_whoever_of_it_publishes() {
+fn terminals_and_back_ends_share_their_apps_rate_quota() {
     let mut w = World::new();
     let a = w.link_edge(1);
     quotas(&mut w, QuotaChange { pushes_per_s: Some(2), pushes_burst: Some(3), ..QuotaChange::default() });
@@ -125,11 +125,11 @@ fn an_app_publishes_no_faster_than_it_may_whoever_of_it_publishes() {
 }
 
 #[test]
-fn a_deleted_terminal_is_disconnected_and_what_its_edge_says_later_harms_nobody() {
+fn a_deleted_terminal_is_disconnected_and_its_late_receipts_are_ignored() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);
     let a = w.link_edge(1);
-    let client = w.connect(a, w.lasting("tv-1"));
+    let client = w.connect(a, w.persistent("tv-1"));
     w.connect(a, w.bind("tv-2"));
     let push = w.push_to(&["tv-1", "tv-2"]);
     w.take(a);
@@ -210,7 +210,7 @@ fn a_deleted_app_is_removed_step_by_step_when_its_terminals_are_gone() {
     w.apply(CommandBody::RegisterTerminals { app, terminals: terminals.to_vec() });
     let a = w.link_edge(1);
     for id in ["tv-1", "guest"] {
-        let bind = Bind { app, ..w.lasting(id) };
+        let bind = Bind { app, ..w.persistent(id) };
         w.connect(a, bind);
     }
     w.online(a, "of-another-app");
@@ -236,7 +236,7 @@ fn a_deleted_app_is_removed_step_by_step_when_its_terminals_are_gone() {
 }
 
 #[test]
-fn who_was_connected_is_recorded_about_once_a_minute_and_only_who_is_new_on_that_day() {
+fn a_connected_terminal_is_recorded_as_seen_once_a_day() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);
     // Advance to the day after the registration.

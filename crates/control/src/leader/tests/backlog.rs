@@ -11,7 +11,6 @@ use super::*;
 /// Several times the first step of a periodic task.
 const MANY: usize = 1_000;
 
-/// The tasks that are overdue, and by how many milliseconds.
 fn overdue(w: &mut World) -> Vec<(&'static str, u128)> {
     let (reply, mut answer) = oneshot::channel();
     w.event(Event::Ask(Question::Load(reply)));
@@ -91,7 +90,7 @@ fn one_tick_publishes_all_wills_and_ends_all_sessions_that_are_due() {
     let a = w.link_edge(1);
     for n in 0..MANY {
         let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 1, ttl_ms: None };
-        let client = w.connect(a, Bind { will: Some(will), ..w.lasting(&format!("tv-{n}")) });
+        let client = w.connect(a, Bind { will: Some(will), ..w.persistent(&format!("tv-{n}")) });
         w.unbind_with(&client, 2, WillFate::Publish, Vec::new());
     }
     w.pass(1_000);
@@ -130,12 +129,12 @@ fn one_tick_releases_all_scheduled_pushes_that_are_due() {
 }
 
 #[test]
-fn lent_numbers_are_freed_though_they_outnumber_the_pushes_that_they_waited_for() {
+fn all_temporary_numbers_are_freed_even_if_only_one_push_is_purged() {
     let mut w = World::new();
     let a = w.link_edge(1);
     push_to_nobody(&mut w, 1);
     for n in 0..MANY {
-        let client = w.connect(a, w.lasting(&format!("guest-{n}")));
+        let client = w.connect(a, w.persistent(&format!("guest-{n}")));
         w.unbind(&client, 0);
     }
     let waiting = |w: &World| w.tables.rows_by_tag().expect("rows").get(&0x15).copied();
@@ -245,12 +244,12 @@ fn a_step_ends_fewer_sessions_if_their_wills_have_large_audiences() {
     w.apply(CommandBody::Raise { level: Level::V0_3, settings: Default::default() });
     let a = w.link_edge(1);
     for n in 0..WATCHERS {
-        let mut watcher = w.connect(a, w.lasting(&format!("watcher-{n}")));
+        let mut watcher = w.connect(a, w.persistent(&format!("watcher-{n}")));
         w.subscribe(&mut watcher, "wills", Qos::AtLeastOnce);
     }
     for n in 0..512 {
         let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 60, ttl_ms: None };
-        let client = w.connect(a, Bind { will: Some(will), ..w.lasting(&format!("tv-{n}")) });
+        let client = w.connect(a, Bind { will: Some(will), ..w.persistent(&format!("tv-{n}")) });
         w.unbind_with(&client, 1, WillFate::Publish, Vec::new());
     }
     w.commits = false;

@@ -8,8 +8,7 @@ fn unacknowledged(packet_id: u16, push: PushId, no: TerminalNo) -> Unacknowledge
     Unacknowledged { packet_id, push, target: no }
 }
 
-/// Returns the packet id, push and stage of each delivery that a session resumes.
-fn goes_on(bound: &Bound) -> Vec<(u16, PushId, OutboundStage)> {
+fn resumed_deliveries(bound: &Bound) -> Vec<(u16, PushId, OutboundStage)> {
     bound.outbound.iter().map(|o| (o.packet_id, o.push, o.stage)).collect()
 }
 
@@ -75,7 +74,7 @@ fn a_takeover_waits_up_to_a_minute_while_the_old_edge_publishes() {
 }
 
 #[test]
-fn an_edge_that_tells_again_of_a_terminal_that_went_elsewhere_is_asked_again_to_let_go() {
+fn a_takeover_request_is_repeated_when_the_old_edge_resumes() {
     let mut w = World::new();
     w.register(&["tv-1"]);
     let (a, b) = (w.link_edge(1), w.link_edge(2));
@@ -112,33 +111,33 @@ fn terminals_of_a_lost_edge_that_connect_elsewhere_are_bound_some_in_each_turn()
 }
 
 #[test]
-fn a_takeover_on_the_same_edge_asks_it_too_and_goes_on_with_what_was_not_acknowledged() {
+fn a_takeover_on_the_same_edge_resumes_the_unacknowledged_deliveries() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
     let a = w.link_edge(1);
-    let old = w.connect(a, w.lasting("tv-1"));
+    let old = w.connect(a, w.persistent("tv-1"));
     let push = w.push_to(&["tv-1"]);
     w.take(a);
-    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(a, SessionRequestBody::Bind(w.persistent("tv-1")));
     assert_eq!(unbinds(&w.take(a)), 1);
     w.unbound(&old, 0, vec![unacknowledged(7, push, nos[0])]);
     let bound = w.bound(a).expect("bound");
     assert!(bound.session_present);
-    assert_eq!(goes_on(&bound), [(7, push, OutboundStage::Sent)]);
+    assert_eq!(resumed_deliveries(&bound), [(7, push, OutboundStage::Sent)]);
 }
 
 #[test]
-fn what_a_session_goes_on_with_is_in_flight() {
+fn resumed_deliveries_count_as_in_flight() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
     let a = w.link_edge(1);
-    let client = w.connect(a, w.lasting("tv-1"));
+    let client = w.connect(a, w.persistent("tv-1"));
     let first = w.push_to(&["tv-1"]);
     w.unbind_with(&client, LASTS, WillFate::Discard, vec![unacknowledged(3, first, nos[0])]);
     w.take(a);
-    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(a, SessionRequestBody::Bind(w.persistent("tv-1")));
     let bound = w.bound(a).expect("bound");
-    assert_eq!(goes_on(&bound), [(3, first, OutboundStage::Sent)]);
+    assert_eq!(resumed_deliveries(&bound), [(3, first, OutboundStage::Sent)]);
     w.pass(11_000);
     assert!(w.state_has(first, State::Pending, nos[0]), "in flight: its edge is asked");
     assert!(withdrawals(&w.take(a)).contains(&(first, TerminalSet::one(nos[0]))));
@@ -147,31 +146,31 @@ fn what_a_session_goes_on_with_is_in_flight() {
 }
 
 #[test]
-fn steps_of_a_qos_2_exchange_are_where_the_session_goes_on_from_on_another_edge() {
+fn a_qos_2_exchange_resumes_from_its_last_step_on_another_edge() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let client = w.connect(a, w.lasting("tv-1"));
+    let client = w.connect(a, w.persistent("tv-1"));
     let push = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
     let begin = Step::Begin { push, target: nos[0] };
     w.step(a, ExchangeStep { no: nos[0], bind_no: client.bind_no, packet_id: 5, step: begin });
     w.event(Event::LinkClosed(a));
-    w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(b, SessionRequestBody::Bind(w.persistent("tv-1")));
     let bound = w.bound(b).expect("bound");
-    assert_eq!(goes_on(&bound), [(5, push, OutboundStage::Begun)]);
+    assert_eq!(resumed_deliveries(&bound), [(5, push, OutboundStage::Begun)]);
 }
 
 /// If a page left out the resumed deliveries, it could be empty, and the edge would request it again at once.
 #[test]
-fn a_page_brings_its_session_on_also_when_all_of_it_goes_on_from_before() {
+fn a_page_includes_the_deliveries_that_the_session_has_resumed() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
     let a = w.link_edge(1);
-    let client = w.connect(a, w.lasting("tv-1"));
+    let client = w.connect(a, w.persistent("tv-1"));
     let pushes: Vec<_> = (0..OWED_PER_PULL_MAX).map(|_| w.push_to(&["tv-1"])).collect();
     let held = (1..).zip(&pushes).map(|(id, push)| unacknowledged(id, *push, nos[0])).collect();
     w.unbind_with(&client, LASTS, WillFate::Discard, held);
-    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(a, SessionRequestBody::Bind(w.persistent("tv-1")));
     let bound = w.bound(a).expect("bound");
     let page = w.pull(a, nos[0], bound.epoch, PushId(0));
     assert_eq!(page.pushes.last().map(|row| row.push), pushes.last().copied());
@@ -182,7 +181,7 @@ fn a_page_brings_its_session_on_also_when_all_of_it_goes_on_from_before() {
 fn an_end_of_a_connection_that_was_not_committed_is_asked_for_again() {
     let mut w = World::new();
     let a = w.link_edge(1);
-    let client = w.connect(a, w.lasting("tv-1"));
+    let client = w.connect(a, w.persistent("tv-1"));
     w.take(a);
     w.commits = false;
     w.unbind(&client, LASTS);
@@ -196,8 +195,8 @@ fn an_end_of_a_connection_that_was_not_committed_is_asked_for_again() {
 fn a_bind_whose_link_closed_while_it_waited_opens_no_session() {
     let mut w = World::new();
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let old = w.connect(a, w.lasting("tv-1"));
-    w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));
+    let old = w.connect(a, w.persistent("tv-1"));
+    w.request(b, SessionRequestBody::Bind(w.persistent("tv-1")));
     w.event(Event::LinkClosed(b));
     w.commits = false;
     w.unbound(&old, 0, Vec::new());
@@ -209,7 +208,7 @@ fn a_bind_whose_outcome_is_unknown_stays_under_way_until_that_is_decided() {
     let mut w = World::new();
     let a = w.link_edge(1);
     w.commits = false;
-    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(a, SessionRequestBody::Bind(w.persistent("tv-1")));
     w.take(a);
     let (token, _) = w.held.pop().expect("a proposal");
     w.event(Event::Applied(token, Err(ProposeError::LEADER_LOST)));
@@ -257,7 +256,7 @@ fn a_delayed_will_is_published_when_its_time_has_come() {
     let mut watcher = w.connect(a, w.bind("watcher"));
     w.subscribe(&mut watcher, "wills", Qos::AtLeastOnce);
     let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 5, ttl_ms: None };
-    let client = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
+    let client = w.connect(a, Bind { will: Some(will), ..w.persistent("tv-1") });
     w.take(a);
     w.unbind_with(&client, LASTS, WillFate::Publish, Vec::new());
     w.pass(4_000);
@@ -271,8 +270,8 @@ fn a_late_unbind_does_not_detach_the_session_of_a_newer_connection() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
     let a = w.link_edge(1);
-    let old = w.connect(a, w.lasting("tv-1"));
-    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    let old = w.connect(a, w.persistent("tv-1"));
+    w.request(a, SessionRequestBody::Bind(w.persistent("tv-1")));
     w.unbound(&old, 0, Vec::new());
     w.bound(a).expect("bound");
     w.unbind(&old, LASTS);
@@ -300,7 +299,7 @@ fn a_resumed_qos_2_delivery_follows_the_earlier_pushes_of_its_priority() {
     let mut w = World::new();
     let no = w.register(&["tv-1"])[0];
     let a = w.link_edge(1);
-    let client = w.connect(a, w.lasting("tv-1"));
+    let client = w.connect(a, w.persistent("tv-1"));
     let (written, queued) = (w.push_to(&["tv-1"]), w.push_to(&["tv-1"]));
     let begun = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
     let mut urgent = accept(terminals(&["tv-1"]), Qos::AtLeastOnce);
@@ -312,7 +311,7 @@ fn a_resumed_qos_2_delivery_follows_the_earlier_pushes_of_its_priority() {
     w.step(a, ExchangeStep { no, bind_no: client.bind_no, packet_id: 1, step });
     let held = vec![unacknowledged(2, urgent, no), unacknowledged(3, written, no)];
     w.unbind_with(&client, LASTS, WillFate::Discard, held);
-    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(a, SessionRequestBody::Bind(w.persistent("tv-1")));
     let resumed: Vec<_> =
         w.bound(a).expect("bound").outbound.iter().map(|it| (it.packet_id, it.push)).collect();
     assert_eq!(resumed, [(3, written), (2, urgent), (4, queued), (1, begun)]);
@@ -324,10 +323,10 @@ fn a_bind_waits_until_the_disconnect_before_it_has_discarded_the_will() {
         let mut w = World::new();
         let (a, b) = (w.link_edge(1), w.link_edge(2));
         let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
-        let client = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
+        let client = w.connect(a, Bind { will: Some(will), ..w.persistent("tv-1") });
         w.commits = false;
         w.unbind_with(&client, LASTS, WillFate::Discard, Vec::new());
-        w.request(if is_same_edge { a } else { b }, SessionRequestBody::Bind(w.lasting("tv-1")));
+        w.request(if is_same_edge { a } else { b }, SessionRequestBody::Bind(w.persistent("tv-1")));
         assert_eq!(w.held.len(), 1, "only the end of the old connection");
         if is_committed {
             w.commit_held();
@@ -361,7 +360,7 @@ fn with_late_subscribe() -> (World, Client, Client) {
     let mut w = World::new();
     w.register(&["t"]);
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let lasting = w.lasting("t");
+    let lasting = w.persistent("t");
     let old = w.connect(a, lasting);
     w.event(Event::LinkClosed(a));
     let clean = w.bind("t");
@@ -408,10 +407,10 @@ fn a_resumed_connection_is_closed_if_another_edge_has_opened_its_session() {
     let mut w = World::new();
     w.register(&["t"]);
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let lasting = w.lasting("t");
+    let lasting = w.persistent("t");
     let old = w.connect(a, lasting);
     w.event(Event::LinkClosed(a));
-    let lasting = w.lasting("t");
+    let lasting = w.persistent("t");
     w.connect(b, lasting);
     w.change_leader();
     let a = w.relink(1, vec![old.report(PushId(0), true)], Vec::new());
@@ -424,8 +423,8 @@ fn a_takeover_waits_for_the_disconnect_if_the_old_edge_loses_its_link_meanwhile(
     let mut w = World::new();
     let (a, b) = (w.link_edge(1), w.link_edge(2));
     let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
-    let old = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
-    w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));
+    let old = w.connect(a, Bind { will: Some(will), ..w.persistent("tv-1") });
+    w.request(b, SessionRequestBody::Bind(w.persistent("tv-1")));
     w.event(Event::LinkClosed(a));
     assert!(w.bound(b).is_none());
     let old = Client { link: w.relink(1, Vec::new(), Vec::new()), ..old };
@@ -439,7 +438,7 @@ fn a_subscribe_that_arrives_while_the_next_connect_is_committed_does_not_take_it
     let mut w = World::new();
     let no = w.register(&["t"])[0];
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let old = w.connect(a, w.lasting("t"));
+    let old = w.connect(a, w.persistent("t"));
     w.commits = false;
     let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
     w.request(b, SessionRequestBody::Bind(Bind { will: Some(will), ..w.bind("t") }));
@@ -586,11 +585,12 @@ fn a_leader_without_a_quorum_accepts_a_clean_session_only_after_a_commit() {
     assert!(w.bound(link).is_some_and(|bound| bound.session.is_none()));
 }
 
-/// Replaces a session whose backlog needs steps, and holds the commits of those. Returns the session's last client.
+/// Replaces a session whose backlog is so large that it is settled in steps, and leaves those steps
+/// uncommitted. Returns the link and the session's last client.
 pub(super) fn cut_off(w: &mut World, id: &str) -> (LinkId, Client) {
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
     let link = w.link_edge(1);
-    let mut client = w.connect(link, w.lasting(id));
+    let mut client = w.connect(link, w.persistent(id));
     w.subscribe(&mut client, "news", Qos::AtLeastOnce);
     w.unbind(&client, LASTS);
     (0..3_000).for_each(|_| _ = w.push_news(Qos::AtLeastOnce));
@@ -612,7 +612,7 @@ fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
     let mut w = World::new();
     let no = w.register(&["tv-1"])[0];
     let (link, client) = cut_off(&mut w, "tv-1");
-    w.request(link, SessionRequestBody::Bind(Bind { bind_no: client.bind_no + 2, ..w.lasting("tv-1") }));
+    w.request(link, SessionRequestBody::Bind(Bind { bind_no: client.bind_no + 2, ..w.persistent("tv-1") }));
     while w.leader.cx.out.session_writes() > 0 && w.tables.is_cut_off(no) {
         w.commit_held();
     }
@@ -625,13 +625,13 @@ fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
     assert!(w.bound(link).is_some_and(|bound| bound.session_present));
 }
 
-/// Returns a world in which the OpenSession of a resumed session with a will is held, and the session's link and
-/// filters.
+/// Returns a world in which the `OpenSession` that resumes a session with a will is not committed yet, along
+/// with the session's link and filters.
 fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
     let link = w.link_edge(1);
-    let mut client = w.connect(link, w.lasting("tv"));
+    let mut client = w.connect(link, w.persistent("tv"));
     let filters: Vec<_> = (0..count).map(|n| format!("news/{n:04}")).collect();
     filters.iter().for_each(|filter| _ = w.subscribe(&mut client, filter, Qos::AtLeastOnce));
     w.unbind(&client, LASTS);
@@ -643,7 +643,7 @@ fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
 
 fn resuming_with_will(w: &World) -> Bind {
     let will = Some(Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None });
-    Bind { bind_no: 9_999, will, ..w.lasting("tv") }
+    Bind { bind_no: 9_999, will, ..w.persistent("tv") }
 }
 
 #[test]
@@ -653,7 +653,7 @@ fn a_queued_connect_does_not_publish_the_will_of_one_that_its_edge_has_yet_to_re
         w.commits = true;
         let other = w.link_edge(2);
         w.commits = false;
-        w.request(other, SessionRequestBody::Bind(w.lasting("tv")));
+        w.request(other, SessionRequestBody::Bind(w.persistent("tv")));
         if subscriptions == 1 {
             w.event(Event::LinkClosed(link));
             w.commit_held();

@@ -203,7 +203,7 @@ fn broad_topic() -> (World, LinkId) {
     let (mut w, [from, to, _]) = world(Level::NEWEST);
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
     for n in 0..64 {
-        let mut client = w.connect(to, w.lasting(&format!("reader-{n}")));
+        let mut client = w.connect(to, w.persistent(&format!("reader-{n}")));
         ["news", "news/#", "+"]
             .into_iter()
             .for_each(|filter| _ = w.subscribe(&mut client, filter, Qos::AtLeastOnce));
@@ -213,7 +213,7 @@ fn broad_topic() -> (World, LinkId) {
     (w, from)
 }
 
-/// Apply refuses the second message.
+/// Returns 64 messages, of which apply refuses the second because its app does not exist.
 fn burst() -> Vec<Message> {
     (0..64).map(|n| Message { app: if n == 1 { AppId(99) } else { APP }, ..on("news") }).collect()
 }
@@ -295,7 +295,7 @@ fn no_part_of_a_bundle_is_applied_after_one_was_lost() {
 
 const FOLLOWS_REFUSED: PublishResult = Err(RefuseReason::Stale);
 
-/// Each predecessor is a distance and an index.
+/// Publishes a bundle. `behind` has each message's [`Predecessor`] as (distance, index).
 fn publish_behind(w: &mut World, link: LinkId, seq: u64, messages: &[Message], behind: &[Option<(u32, u8)>]) {
     let (mut open, terminal) = (OpenBundle::default(), terminal("publisher"));
     for message in messages {
@@ -371,7 +371,7 @@ fn publish_with(
 /// Connects a publisher with a persistent session, and returns its exchange with packet id 0.
 fn persistent_publisher(w: &mut World, link: LinkId) -> Inbound {
     let commits = std::mem::replace(&mut w.commits, true);
-    let client = w.connect(link, w.lasting("publisher"));
+    let client = w.connect(link, w.persistent("publisher"));
     w.commits = commits;
     w.take(link);
     Inbound { no: client.no(), bind_no: client.bind_no, packet_id: 0 }

@@ -35,7 +35,7 @@ fn edges_are_told_where_else_their_terminals_may_go() {
 }
 
 #[test]
-fn edges_are_told_what_is_spoken_at_each_address_where_their_link_has_a_word_for_it() {
+fn listener_kinds_are_sent_only_to_edges_that_support_them() {
     let mut w = World::new();
     let (old, new) = (w.link_edge_at(1, Level::V0_1), w.link_edge(2));
     let third = w.link_edge(3);
@@ -56,7 +56,7 @@ fn edges_are_told_what_is_spoken_at_each_address_where_their_link_has_a_word_for
 fn heartbeats_are_answered_with_the_counters_of_all_edges() {
     let mut w = World::new();
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let client = w.connect(a, w.lasting("guest"));
+    let client = w.connect(a, w.persistent("guest"));
     w.publish(
         a,
         PublishBody::Retain {

@@ -107,7 +107,7 @@ fn a_push_stays_for_whoever_the_newer_one_is_recalled_from_before_it_is_replaced
 
 /// Otherwise a terminal that is catching up would wait forever while pushes with the same key keep arriving.
 #[test]
-fn who_is_catching_up_is_handed_what_is_being_replaced_and_asked_for_it_later() {
+fn a_push_being_collapsed_is_served_to_a_pulling_terminal_and_then_withdrawn() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);
     let a = w.link_edge(1);
@@ -163,7 +163,7 @@ fn what_an_earlier_leader_did_not_replace_or_ask_about_is_found_again() {
 }
 
 #[test]
-fn a_recall_of_a_replaced_push_leaves_who_was_replaced_collapsed() {
+fn a_recall_does_not_change_the_state_of_collapsed_terminals() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);
     let a = w.link_edge(1);

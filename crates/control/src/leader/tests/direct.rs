@@ -177,7 +177,7 @@ fn cached_profiles_follow_the_clock_and_every_change_of_a_profile_or_the_default
         TerminalChange::SetProfileDefaults(APP, hours(None)),
         own(4, hours(Some(noon))),
     ] {
-        // The first check below falls into the same minute.
+        // Fill the cache before the change, in the same minute as the first check below.
         cache.begin(&w.tables, APP, 0);
         w.apply(CommandBody::Terminal(change));
         for now_ms in (0..24 * 60).step_by(15).map(|minute| minute * MINUTE_MS) {

@@ -199,7 +199,7 @@ fn a_rescanned_push_names_a_terminal_for_which_it_is_dropped_already() {
     let nos = w.register(&["tv-1", "tv-2"]);
     let a = w.link_edge(1);
     for id in ["tv-1", "tv-2"] {
-        let mut client = w.connect(a, w.lasting(id));
+        let mut client = w.connect(a, w.persistent(id));
         w.subscribe(&mut client, "news", Qos::AtLeastOnce);
         w.unbind(&client, 60);
     }

@@ -30,7 +30,6 @@ fn order(w: &mut World, node: u64, rate: u32, relies_on: u64) -> Applied {
     w.apply(CommandBody::Drain { node: NodeId(node), rate, terminals: 0, relies_on: vec![NodeId(relies_on)] })
 }
 
-/// Sends a heartbeat on each link, and advances by one tick.
 fn tick(w: &mut World, links: &[LinkId]) {
     for link in links {
         w.event(Event::Control(*link, EdgeControl::Heartbeat { nonce: 0, stats: Stats::default() }));

@@ -96,7 +96,7 @@ fn a_process_whose_place_was_taken_while_it_was_away_gives_up_its_terminals() {
 }
 
 #[test]
-fn of_several_that_wait_the_last_one_is_held() {
+fn only_the_newest_duplicate_process_waits() {
     let (mut w, _) = with_a_duplicate();
     let third = LinkId(703);
     w.hello_of(third, 7, 300, 3);

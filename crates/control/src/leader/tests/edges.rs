@@ -151,7 +151,7 @@ fn an_edge_is_not_silent_while_its_heartbeats_may_wait_behind_queued_frames() {
 }
 
 #[test]
-fn a_leader_that_stood_still_takes_nobody_for_silent() {
+fn a_stalled_leader_restarts_the_silence_timers() {
     let mut w = World::new();
     let a = w.link_edge(1);
     w.pass(10_000);
@@ -163,7 +163,7 @@ fn a_leader_that_stood_still_takes_nobody_for_silent() {
 }
 
 #[test]
-fn an_edge_is_told_the_level_and_its_changes_where_its_link_has_a_word_for_it() {
+fn the_level_is_sent_only_to_edges_that_support_it() {
     let mut w = World::new();
     let (old, new) = (w.link_edge_at(1, Level::V0_1), w.link_edge(2));
     let levels = |sent: Vec<Sent>| -> Vec<_> {
@@ -178,7 +178,7 @@ fn an_edge_is_told_the_level_and_its_changes_where_its_link_has_a_word_for_it() 
 }
 
 #[test]
-fn an_edge_whose_clock_was_ahead_in_an_earlier_life_is_told_what_to_begin_after() {
+fn an_edge_whose_incarnation_is_too_low_is_told_its_last_one() {
     let mut w = World::new();
     let ahead = Incarnation(2_000_000);
     w.apply(CommandBody::EdgeStarted { edge: NodeId(1), incarnation: ahead });

@@ -72,7 +72,7 @@ fn refusal(w: &World, request: InboxRequest) -> InboxRefusal {
 fn topic_pushes_and_qos_0_leave_the_page_empty_and_the_log_unwritten() {
     let (mut w, no) = world();
     let link = w.link_edge(1);
-    let mut client = w.connect(link, w.lasting("phone"));
+    let mut client = w.connect(link, w.persistent("phone"));
     w.subscribe(&mut client, "#", Qos::AtLeastOnce);
     w.push(terminals(&["phone"]), Qos::AtMostOnce);
     for _ in 0..2 * OWED_PER_PULL_MAX {

@@ -25,7 +25,7 @@ fn a_receipt_is_answered_only_once_it_is_committed() {
 }
 
 #[test]
-fn a_subscription_lends_an_anonymous_client_a_number_and_makes_it_an_audience() {
+fn a_subscription_gives_an_anonymous_client_a_temporary_number() {
     let mut w = World::new();
     let a = w.link_edge(1);
     let mut guest = w.connect(a, w.bind("guest"));
@@ -37,7 +37,7 @@ fn a_subscription_lends_an_anonymous_client_a_number_and_makes_it_an_audience() 
 }
 
 #[test]
-fn a_client_that_is_lent_its_old_number_again_is_reached() {
+fn a_client_that_gets_its_old_temporary_number_again_receives_pushes() {
     let mut w = World::new();
     let a = w.link_edge(1);
     let mut guest = w.connect(a, w.bind("guest"));
@@ -146,7 +146,7 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
     let a = w.link_edge(1);
     let mut watcher = w.connect(a, w.bind("watcher"));
     w.subscribe(&mut watcher, "news", Qos::AtLeastOnce);
-    let client = w.connect(a, w.lasting("publisher"));
+    let client = w.connect(a, w.persistent("publisher"));
     w.take(a);
     let exchange = Inbound { no: client.no(), bind_no: client.bind_no, packet_id: 9 };
     let body = || PublishBody::Push {
@@ -158,7 +158,7 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
     assert_eq!(w.publish(a, body()), Ok(PublishOutcome::Accepted));
     assert_eq!(deliveries(&w.take(a)).len(), 1);
     w.unbind(&client, 60);
-    w.request(a, SessionRequestBody::Bind(w.lasting("publisher")));
+    w.request(a, SessionRequestBody::Bind(w.persistent("publisher")));
     let bound = w.bound(a).expect("bound");
     assert_eq!(bound.inbound, [9]);
     let bind_no = w.tables.session(client.no()).expect("session").bind_no;
@@ -177,7 +177,7 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
 fn a_qos_2_publish_that_names_its_predecessor_is_accepted_only_after_it() {
     let mut w = World::new();
     let a = w.link_edge(1);
-    let client = w.connect(a, w.lasting("publisher"));
+    let client = w.connect(a, w.persistent("publisher"));
     let exchange = |packet_id| Inbound { no: client.no(), bind_no: client.bind_no, packet_id };
     let message = || published("news", Qos::ExactlyOnce);
     let first = || PublishBody::Push { message: message(), ttl_ms: None, exchange: Some(exchange(1)) };
@@ -225,7 +225,7 @@ fn on_a_full_disk_a_qos_0_message_for_the_log_is_answered_among_the_deliveries()
 }
 
 #[test]
-fn a_refusal_whose_answer_was_lost_is_a_refusal_when_it_is_asked_again_also_of_another_leader() {
+fn a_refused_publish_stays_refused_when_it_is_resent_to_a_new_leader() {
     let mut w = World::with(ClusterSettings { retained_max: 1, ..Default::default() });
     let a = w.link_edge(1);
     let keep = |topic: &str| PublishBody::Push {

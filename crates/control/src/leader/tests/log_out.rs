@@ -36,7 +36,7 @@ fn a_begun_qos_2_delivery_that_has_expired_is_not_taken_for_logged_out() {
     let mut w = World::new();
     let no = w.register(&["tv-1"])[0];
     let link = w.link_edge(1);
-    let client = w.connect(link, w.lasting("tv-1"));
+    let client = w.connect(link, w.persistent("tv-1"));
     let push = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
     w.step(
         link,

@@ -8,10 +8,10 @@ fn a_takeover_neither_times_out_nor_publishes_the_will_before_the_old_connection
     w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     let (a, b) = (w.link_edge(1), w.link_edge(2));
     let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
-    let old = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
+    let old = w.connect(a, Bind { will: Some(will), ..w.persistent("tv-1") });
     let last_push = w.tables.applied().last_push;
 
-    w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.request(b, SessionRequestBody::Bind(w.persistent("tv-1")));
     w.unbound(&old, 0, Vec::new());
     // A takeover without a will waits for 2 s.
     for _ in 0..3_000 / TICK_MS {

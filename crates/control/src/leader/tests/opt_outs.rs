@@ -197,27 +197,27 @@ fn an_opt_out_withdraws_a_long_queue_in_steps_and_in_order() {
 #[test]
 fn a_resumed_session_does_not_repeat_a_push_that_its_terminal_has_opted_out_of() {
     let (mut w, link, no) = with_phone();
-    let phone = w.connect(link, w.lasting("phone"));
+    let phone = w.connect(link, w.persistent("phone"));
     let push = push_to_all(&mut w, false);
     w.answer(link, push, no, Outcome::Unacknowledged);
     w.unbind_with(&phone, 60, WillFate::Discard, vec![Unacknowledged { packet_id: 1, push, target: no }]);
     w.apply(opt_out_of_all());
     w.take(link);
-    assert_eq!(w.connect(link, w.lasting("phone")).bound.outbound, []);
+    assert_eq!(w.connect(link, w.persistent("phone")).bound.outbound, []);
     assert!(w.state_has(push, State::Sent, no));
 }
 
 #[test]
 fn an_opt_out_drops_a_push_that_an_ended_connection_had_only_queued() {
     let (mut w, link, no) = with_phone();
-    let phone = w.connect(link, w.lasting("phone"));
+    let phone = w.connect(link, w.persistent("phone"));
     let [push, queued] = [false, false].map(|is_urgent| push_to_all(&mut w, is_urgent));
     assert!(w.leader.handed.holds(queued, no));
     w.answer(link, push, no, Outcome::Unacknowledged);
     w.unbind_with(&phone, 60, WillFate::Discard, vec![Unacknowledged { packet_id: 1, push, target: no }]);
     w.apply(opt_out_of_all());
     w.take(link);
-    w.connect(link, w.lasting("phone"));
+    w.connect(link, w.persistent("phone"));
     assert!(w.state_has(push, State::Sent, no));
     assert!(w.state_has(queued, OPTED_OUT, no));
 }

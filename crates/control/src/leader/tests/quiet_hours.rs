@@ -44,14 +44,14 @@ pub(super) fn push_to_all(w: &mut World, urgent: bool) -> PushId {
     w.tables.applied().last_push
 }
 
-/// Sends three pushes, of which the terminal then opts out of the first.
+/// Sends three pushes. The terminal then opts out of a category, which stops only the first.
 pub(super) fn push_and_opt_out(w: &mut World, no: TerminalNo) -> [PushId; 3] {
     let pushes = push_sale_order_and_forced(w);
     opt_out_of_sales(w, no);
     pushes
 }
 
-/// The last push is a sale that ignores opt-outs.
+/// Sends a push in the category `sales`, one in `orders`, and one in `sales` that ignores opt-outs.
 pub(super) fn push_sale_order_and_forced(w: &mut World) -> [PushId; 3] {
     [("sales", None), ("orders", None), ("sales", Some(AcceptOption::IgnoreOptOut))].map(
         |(category, more)| {
@@ -81,7 +81,7 @@ fn with_phone() -> (World, Client) {
     let mut w = world();
     w.register(&["phone"]);
     let link = w.link_edge(1);
-    let phone = w.connect(link, w.lasting("phone"));
+    let phone = w.connect(link, w.persistent("phone"));
     (w, phone)
 }
 
@@ -148,7 +148,7 @@ fn an_unacknowledged_push_of_the_evening_waits_until_its_terminal_is_not_quiet()
         vec![Unacknowledged { packet_id: 1, push, target: phone.no() }],
     );
     begin_night(&mut w);
-    let phone = w.connect(phone.link, w.lasting("phone"));
+    let phone = w.connect(phone.link, w.persistent("phone"));
     assert!(phone.bound.outbound.is_empty());
     assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(Vec::new()));
     move_to(&mut w, phone.no(), "Asia/Tokyo");
@@ -266,8 +266,8 @@ fn a_push_of_the_evening_counts_as_sent_if_it_is_recalled_after_a_connection_at_
     let push = push_to_all(&mut w, false);
     w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged(push));
     begin_night(&mut w);
-    let phone = w.connect(phone.link, w.lasting("phone"));
-    // This one takes the packet id of the held push.
+    let phone = w.connect(phone.link, w.persistent("phone"));
+    // The urgent push reuses the packet id of the held push.
     let urgent = push_to_all(&mut w, true);
     w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged(urgent));
     assert_eq!(w.tables.outbound(no).len(), 2);
@@ -312,7 +312,7 @@ fn a_session_resumed_at_night_completes_a_begun_qos_2_delivery_and_only_the_push
         [(1, before), (3, after)].map(|(packet_id, push)| Unacknowledged { packet_id, push, target: no });
     w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged.into());
     begin_night(&mut w);
-    let phone = w.connect(phone.link, w.lasting("phone"));
+    let phone = w.connect(phone.link, w.persistent("phone"));
     let resumed: Vec<_> = phone.bound.outbound.iter().map(|it| (it.packet_id, it.push)).collect();
     assert_eq!(resumed, [(1, before), (2, begun)]);
 }
@@ -342,7 +342,7 @@ fn a_held_push_keeps_its_place_and_counts_as_sent_if_a_qos_2_delivery_takes_its_
         [(1, first), (2, second)].map(|(packet_id, push)| Unacknowledged { packet_id, push, target: no });
     w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged.into());
     begin_night(&mut w);
-    let phone = w.connect(phone.link, w.lasting("phone"));
+    let phone = w.connect(phone.link, w.persistent("phone"));
     let mut urgent = accept(Audience::All, Qos::ExactlyOnce);
     urgent.options.urgent = true;
     w.apply(CommandBody::AcceptPush(urgent));

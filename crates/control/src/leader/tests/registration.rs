@@ -66,9 +66,9 @@ fn a_client_whose_edge_has_no_link_is_numbered_when_the_edge_resumes() {
 #[test]
 fn a_late_hint_does_not_disconnect_the_next_client_with_a_temporary_number() {
     let (mut w, link) = with_edge();
-    let first = w.connect(link, w.lasting("tv-1"));
+    let first = w.connect(link, w.persistent("tv-1"));
     let (_, hints) = w.commit_unseen(Command::own(registration(&["tv-1"])));
-    let second = w.connect(link, w.lasting("tv-2"));
+    let second = w.connect(link, w.persistent("tv-2"));
     assert_ne!(first.no(), second.no());
     w.hint(hints);
     w.run();
@@ -81,10 +81,10 @@ fn a_late_hint_does_not_disconnect_the_next_client_with_a_temporary_number() {
 fn a_hint_that_is_later_than_the_reuse_of_its_number_unbinds_only_the_registered_client() {
     let (mut w, link) = with_edge();
     let other_link = w.link_edge(2);
-    let first = w.connect(link, w.lasting("tv-1"));
+    let first = w.connect(link, w.persistent("tv-1"));
     let (_, hints) = w.commit_unseen(Command::own(registration(&["tv-1"])));
     w.apply(CommandBody::PurgePushes { settled_before_ms: 0, limit: 10 });
-    let second = w.connect(other_link, w.lasting("tv-2"));
+    let second = w.connect(other_link, w.persistent("tv-2"));
     assert_eq!(first.no(), second.no());
     w.hint(hints);
     w.run();
@@ -100,10 +100,10 @@ fn a_hint_that_is_later_than_the_reuse_of_its_number_unbinds_only_the_registered
 fn a_late_hint_has_the_edge_resume_although_the_next_holder_of_its_number_has_left() {
     let (mut w, link) = with_edge();
     let other_link = w.link_edge(2);
-    let first = w.connect(link, w.lasting("tv-1"));
+    let first = w.connect(link, w.persistent("tv-1"));
     let (_, hints) = w.commit_unseen(Command::own(registration(&["tv-1"])));
     w.apply(CommandBody::PurgePushes { settled_before_ms: 0, limit: 10 });
-    let second = w.connect(other_link, w.lasting("tv-2"));
+    let second = w.connect(other_link, w.persistent("tv-2"));
     assert_eq!(first.no(), second.no());
     w.unbind(&second, 0);
     w.take(link);
@@ -115,7 +115,7 @@ fn a_late_hint_has_the_edge_resume_although_the_next_holder_of_its_number_has_le
 #[test]
 fn a_client_with_a_session_is_disconnected() {
     let (mut w, link) = with_edge();
-    let client = w.connect(link, w.lasting("tv-1"));
+    let client = w.connect(link, w.persistent("tv-1"));
     w.register(&["tv-1"]);
     let sent = w.take(link);
     let (terminal, epoch, reason) = (client.id, client.bound.epoch, UnbindReason::Kicked);

@@ -225,7 +225,7 @@ fn a_qos_0_wave_is_dropped_for_whoever_is_offline() {
 }
 
 #[test]
-fn a_stage_that_has_reached_nobody_lasts_and_who_left_with_the_push_counts_against_it() {
+fn a_stage_waits_until_it_reaches_a_terminal_and_counts_one_that_disconnects() {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
     w.register(&IDS);
@@ -301,7 +301,7 @@ fn the_releases_of_an_app_keep_their_order_whatever_their_audiences_cost() {
     assert!(waves.len() == pushes.len() && waves.is_sorted(), "{waves:?}");
 }
 
-/// Returns how many pushes the first step of releases or expiries names that is proposed in this time.
+/// Advances by `ms`, and returns the number of pushes in the first release or expiry that is proposed.
 fn first_step(w: &mut World, ms: u64) -> Option<usize> {
     w.commits = false;
     w.pass(ms);
@@ -345,7 +345,7 @@ fn a_stage_that_waits_for_the_edges_does_not_hold_up_later_releases() {
     assert_eq!((phase(&w, staged), waves(&w, &later).len()), (ReleasePhase::Waiting, 2));
 }
 
-/// Returns a push whose expiry finishes its release, with a late audience.
+/// Sends a push with a late audience and a local time, whose expiry must first release its last wave.
 fn at_local_time(w: &mut World, aliases: usize) -> PushId {
     let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
     w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));

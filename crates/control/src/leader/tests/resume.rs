@@ -14,7 +14,7 @@ fn begin_resume(w: &mut World, clients: &[&Client]) {
     w.leader.handle(w.now, Event::Control(LINK, EdgeControl::ResumeDone));
 }
 
-/// Returns the terminals that have to pull.
+/// Runs the remaining steps of the resume, and returns the terminals that are told to pull.
 fn finish_resume(w: &mut World) -> TerminalSet {
     while w.leader.restore(w.now) {}
     w.run();
@@ -118,7 +118,7 @@ fn a_small_edge_does_not_wait_for_a_large_one_and_a_closed_link_ends_its_resume(
     assert!(w.leader.roster.edges.get(NodeId(2)).is_some_and(|edge| edge.is_live()));
     w.leader.handle(w.now, Event::LinkClosed(LINK));
     assert!(!w.leader.restore(w.now));
-    assert!(!w.leader.roster.edges.all_told());
+    assert!(!w.leader.roster.edges.all_have_reported());
 }
 
 #[test]

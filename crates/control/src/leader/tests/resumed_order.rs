@@ -20,7 +20,7 @@ fn begin_and_leave(w: &mut World, client: &Client, push: PushId) {
 }
 
 fn resumed(w: &mut World, link: LinkId) -> Vec<(PushId, OutboundStage)> {
-    let client = w.connect(link, w.lasting("tv-1"));
+    let client = w.connect(link, w.persistent("tv-1"));
     client.bound.outbound.iter().map(|it| (it.push, it.stage)).collect()
 }
 
@@ -29,7 +29,7 @@ fn the_exchange_of_a_purged_urgent_push_ends_and_brings_no_ordinary_push_with_qo
     let mut w = World::new();
     w.register(&["tv-1"]);
     let link = w.link_edge(1);
-    let client = w.connect(link, w.lasting("tv-1"));
+    let client = w.connect(link, w.persistent("tv-1"));
     push_with(&mut w, Qos::ExactlyOnce, false, MORNING_MS);
     let urgent = push_with(&mut w, Qos::ExactlyOnce, true, 10_000);
     begin_and_leave(&mut w, &client, urgent);
@@ -46,7 +46,7 @@ fn a_qos_2_push_that_was_overtaken_in_quiet_hours_is_not_resumed_with_qos_1_nor_
     w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     w.register(&["tv-1"]);
     let link = w.link_edge(1);
-    let mut client = w.connect(link, w.lasting("tv-1"));
+    let mut client = w.connect(link, w.persistent("tv-1"));
     w.subscribe(&mut client, "news", Qos::ExactlyOnce);
     begin_night(&mut w);
     for qos in [Qos::ExactlyOnce, Qos::AtLeastOnce] {

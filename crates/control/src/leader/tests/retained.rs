@@ -84,7 +84,7 @@ fn a_retained_message_is_removed_when_its_time_is_over_and_without_one_never() {
 }
 
 #[test]
-fn an_app_that_is_not_there_has_nothing_to_ask_for() {
+fn a_request_for_retained_messages_of_an_unknown_app_is_refused() {
     let mut w = World::new();
     let a = w.link_edge(1);
     let ask = RetainedAsk { app: AppId(99), filter: "#".to_owned(), upto: u64::MAX, after: None };

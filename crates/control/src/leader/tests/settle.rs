@@ -76,7 +76,7 @@ fn withdrawn_pushes_are_looked_at_in_turn() {
 }
 
 #[test]
-fn a_recall_of_what_is_not_there_or_another_s_holds_nothing_back() {
+fn a_recall_of_an_unknown_or_another_apps_push_withholds_nothing() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
     let a = w.link_edge(1);

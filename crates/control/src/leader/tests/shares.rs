@@ -29,11 +29,10 @@ fn two(lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
     two_at(Level::NEWEST, lasting, qos)
 }
 
-/// Like `two`, with links of this level.
 fn two_at(level: Level, lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
     let mut w = World::new();
     let (a, b) = (w.link_edge_at(1, level), w.link_edge_at(2, level));
-    let bind = |w: &World, id| if lasting { w.lasting(id) } else { w.bind(id) };
+    let bind = |w: &World, id| if lasting { w.persistent(id) } else { w.bind(id) };
     let mut clients = Vec::new();
     for (link, id) in [(a, "m-1"), (b, "m-2")] {
         let bind = bind(&w, id);
@@ -150,7 +149,7 @@ fn a_share_without_a_live_member_is_owed_and_served_when_one_connects() {
     w.pass(400);
     let (one, two) = (w.push_news(Qos::AtLeastOnce), w.push_news(Qos::AtLeastOnce));
     assert!(w.state_has(one, State::Pending, share));
-    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-2")));
+    w.request(second.link, SessionRequestBody::Bind(w.persistent("m-2")));
     let bound = w.bound(second.link).expect("bound");
     assert_eq!(given(&mut w, &second), [], "it is catching up");
     w.pull(second.link, second.no(), bound.epoch, PushId(0));
@@ -181,7 +180,7 @@ fn a_qos_2_delivery_that_has_begun_waits_for_its_member_on_whatever_edge_it_retu
     w.event(Event::LinkClosed(first.link));
     w.pass(EDGE_LOST_MS + 1);
     assert_eq!(given(&mut w, &second), []);
-    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
+    w.request(second.link, SessionRequestBody::Bind(w.persistent("m-1")));
     let bound = w.bound(second.link).expect("bound");
     assert_eq!(bound.outbound.len(), 1);
     assert_eq!((bound.outbound[0].push, bound.outbound[0].target), (push, share));
@@ -388,7 +387,7 @@ fn a_session_moved_to_another_edge_gives_what_it_did_not_acknowledge_to_others()
     let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
     w.take(first.link);
-    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
+    w.request(second.link, SessionRequestBody::Bind(w.persistent("m-1")));
     w.unbound(&first, 0, vec![Unacknowledged { packet_id: 1, push, target: share }]);
     let sent = w.take(second.link);
     let given = shared_deliveries(&sent);
@@ -451,10 +450,10 @@ fn what_a_member_had_begun_is_dropped_when_its_next_session_gets_the_same_tempor
 fn from_level_9_the_leader_settles_a_begun_push_as_sent_when_its_holders_session_ends() {
     let mut w = World::new();
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let binds = vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))];
+    let binds = vec![(a, w.persistent("m-1")), (b, w.persistent("m-2"))];
     let (share, clients) = members(&mut w, binds, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
-    // The second exchange keeps apply from settling the push.
+    // Both members begin an exchange, so that apply does not settle the push when one session ends.
     for member in &clients {
         let step = Step::Begin { push, target: share };
         w.step(member.link, ExchangeStep { no: member.no(), bind_no: member.bind_no, packet_id: 3, step });
@@ -494,7 +493,7 @@ fn a_delivery_whose_begin_was_committed_after_another_member_got_the_push_ends_w
     w.pass(400);
     assert_eq!(given(&mut w, &second), [(push, true)]);
     w.event(Event::Receipts(first.link, begin(&first, push, share)));
-    let again = w.lasting("m-1");
+    let again = w.persistent("m-1");
     let again = w.connect(first.link, again);
     assert_eq!(again.bound.outbound.iter().map(|it| it.stage).collect::<Vec<_>>(), [OutboundStage::Received]);
 

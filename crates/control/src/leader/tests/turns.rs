@@ -11,7 +11,7 @@ use tables::{
 
 use super::{releases::two_apps, *};
 
-/// More than several steps take.
+/// Enough items to need several steps of a periodic task.
 const BURST: u32 = 1_500;
 
 /// Makes an app's `n`th item, which is due in a second.
@@ -122,7 +122,7 @@ fn session_requests_wait_while_the_log_has_enough_session_writes() {
     w.commits = false;
     for n in 0..SESSION_WRITES_MAX {
         assert!(w.leader.takes_session_requests());
-        w.request(a, SessionRequestBody::Bind(w.lasting(&format!("tv-{n}"))));
+        w.request(a, SessionRequestBody::Bind(w.persistent(&format!("tv-{n}"))));
     }
     assert!(!w.leader.takes_session_requests());
     w.commit_held();

@@ -10,7 +10,8 @@ fn keyed() -> CommandBody {
     CommandBody::AcceptPush(push)
 }
 
-/// `settle` makes the leader propose the command. Its outcome is unknown, and two repetitions are refused.
+/// Asserts that a push is withheld until it reaches `state`. `settle` makes the leader propose the command,
+/// whose first attempt has an unknown outcome and whose next two are refused.
 fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, TerminalNo)) {
     let mut w = World::new();
     let no = w.register(&["tv-1"])[0];
@@ -25,10 +26,10 @@ fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, T
         w.event(Event::Applied(token, Err(error)));
     }
     w.commits = true;
-    assert!(w.leader.withheld.is_from(push, no));
+    assert!(w.leader.withheld.withholds(push, no));
     w.pass(TICK_MS);
     assert!(w.state_has(push, state, no));
-    assert!(!w.leader.withheld.is_from(push, no));
+    assert!(!w.leader.withheld.withholds(push, no));
     assert!(deliveries(&w.take(link)).is_empty());
 }
 

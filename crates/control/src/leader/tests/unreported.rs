@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Returns a world in which a push is in flight to `tv-1` on edge 1, and pending for the absent `tv-2`.
+/// Returns a world in which a push is in flight to `tv-1` on edge 1, and pending for `tv-2`, which is
+/// offline.
 fn in_flight() -> (World, LinkId, PushId, Vec<TerminalNo>) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
@@ -13,7 +14,7 @@ fn in_flight() -> (World, LinkId, PushId, Vec<TerminalNo>) {
     (w, link, push, nos)
 }
 
-/// Recalls the push as a leader would that knows of no delivery.
+/// Recalls the push with an empty in-flight set, so that only the tables can show who may have it.
 fn assert_sent_only_to_the_first(w: &mut World, push: PushId, nos: &[TerminalNo]) {
     w.apply(CommandBody::CancelPush { app: APP, push, in_flight: TerminalSet::new() });
     assert!(w.state_has(push, State::Sent, nos[0]) && w.state_has(push, State::Cancelled, nos[1]));

@@ -34,7 +34,7 @@ fn set_alias(alias: &str) -> CommandBody {
     CommandBody::UpdateTerminals { app: APP, terminals: TerminalSet::one(BOX), change }
 }
 
-/// Returns the command to propose, and the channel to close afterwards.
+/// Adds the pushes in flight to `body`. Also returns the channel to close once that command is proposed.
 fn begin(w: &mut World, body: CommandBody) -> (CommandBody, oneshot::Receiver<()>) {
     begin_for(w, BOX, body)
 }
@@ -51,7 +51,7 @@ fn a_held_push_is_dropped_and_a_written_one_is_sent_with_or_without_a_session() 
     let out = SignOut { app: APP, terminal: terminal("box"), user: None, requested_at_ms: None };
     for (has_session, leave) in [(true, command(SignInChange::Out(out))), (false, set_alias("bob"))] {
         let (mut w, link) = used_by_ada();
-        w.connect(link, if has_session { w.lasting("box") } else { w.bind("box") });
+        w.connect(link, if has_session { w.persistent("box") } else { w.bind("box") });
         begin_night(&mut w);
         let [held, written] = [false, true].map(|urgent| push_to_all(&mut w, urgent));
         let (leave, _open) = begin(&mut w, leave);
@@ -110,8 +110,8 @@ fn at_level_9() -> (World, LinkId) {
     (w, link)
 }
 
-/// Applies `body` to a connected terminal that was handed one push and not another, and is handed a third after the list
-/// is made. Returns the states of the three.
+/// Sends three pushes to a connected terminal, applies `body`, and returns their states. The first push is
+/// handed to the edge, the second is not, and the third is dispatched after the in-flight list is made.
 fn states_after(
     w: &mut World,
     no: TerminalNo,
@@ -155,7 +155,7 @@ fn a_session_that_a_registration_or_first_sign_in_ends_drops_what_the_edge_was_n
         if is_registered {
             w.register(&["box"]);
         }
-        let mut client = w.connect(link, w.lasting("box"));
+        let mut client = w.connect(link, w.persistent("box"));
         w.subscribe(&mut client, "news", Qos::AtLeastOnce);
         let states = states_after(&mut w, client.no(), body, |w| w.push_news(Qos::AtLeastOnce));
         assert_eq!(states, [State::Sent, State::Dropped(DropReason::SessionGone), State::Sent].map(Some));
@@ -181,7 +181,7 @@ fn a_connection_is_not_bound_to_a_number_or_session_that_ended_while_it_was_open
     let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(BOX) };
     for change in [delete, command(SignInChange::Out(out))] {
         let (mut w, link) = used_by_ada();
-        let bind = w.lasting("box");
+        let bind = w.persistent("box");
         let SessionReplyBody::Bound(bound) = bind_across(&mut w, link, bind, change) else {
             panic!("not bound");
         };
@@ -195,12 +195,12 @@ fn a_connection_is_not_bound_to_a_number_or_session_that_ended_while_it_was_open
 fn a_connection_is_not_bound_to_a_session_that_a_sign_out_is_ending_in_steps() {
     let (mut w, link) = used_by_ada();
     w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
-    let mut client = w.connect(link, w.lasting("box"));
+    let mut client = w.connect(link, w.persistent("box"));
     (0..1_100).for_each(|n| _ = w.subscribe(&mut client, &format!("news/{n}"), Qos::AtLeastOnce));
     w.unbind(&client, 60);
     w.take(link);
     w.commits = false;
-    w.request(link, SessionRequestBody::Bind(w.lasting("box")));
+    w.request(link, SessionRequestBody::Bind(w.persistent("box")));
     let mut opened = 0;
     while !w.held.is_empty() {
         let (token, proposed) = w.held.remove(0);
@@ -223,7 +223,7 @@ fn a_connection_is_not_bound_to_a_session_that_a_sign_out_is_ending_in_steps() {
 #[test]
 fn a_credential_whose_terminal_is_deleted_while_it_connects_leaves_no_session() {
     let (mut w, link) = used_by_ada();
-    let bind = Bind { credential_issued_at: w.now.wall_ms / 1_000, ..w.lasting("box") };
+    let bind = Bind { credential_issued_at: w.now.wall_ms / 1_000, ..w.persistent("box") };
     let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(BOX) };
     assert!(matches!(bind_across(&mut w, link, bind, delete), SessionReplyBody::Refused(_)));
     assert_eq!(w.tables.terminal_no(APP, &terminal("box")), None);

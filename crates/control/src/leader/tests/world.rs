@@ -60,7 +60,6 @@ pub(super) struct World {
     pub(super) leader: Leader,
     term: u64,
     pub(super) now: Now,
-    /// The frames that were sent on each link, in order.
     sent: BTreeMap<LinkId, Vec<Sent>>,
     levels: BTreeMap<LinkId, Level>,
     /// The latest assignment of each push, by link.
@@ -118,8 +117,6 @@ impl World {
         world
     }
 
-    // ------------------------------------------------------------ the log
-
     /// Commits a command as the API would, and runs the leader until it is idle.
     pub(super) fn apply(&mut self, body: CommandBody) -> Applied {
         let applied = self.commit(Command::own(body));
@@ -158,7 +155,6 @@ impl World {
         self.log.commit(self.term, self.now, command)
     }
 
-    /// Commits the oldest proposal in `held`.
     pub(super) fn commit_held(&mut self) {
         let (token, command) = self.held.remove(0);
         let applied = self.commit(command);
@@ -186,7 +182,7 @@ impl World {
                 let Some(action) = self.translate(action) else { continue };
                 match action {
                     Action::Control(link, frame) => self.record(link, Sent::Control(frame)),
-                    // The fields that these variants add to the plain replies are tested with real edges.
+                    // Record `Rebound` as `Bound`. Its extra fields are tested with real edges.
                     Action::Session(
                         link,
                         SessionReply { request, body: SessionReplyBody::Rebound(bound, _) },
@@ -280,8 +276,6 @@ impl World {
         self.sent.clear();
     }
 
-    // ------------------------------------------------------------ edges
-
     pub(super) fn hello(&mut self, link: LinkId, edge: u64) {
         self.hello_at(link, edge, Level::NEWEST);
     }
@@ -292,7 +286,6 @@ impl World {
         self.event(Event::Opened(link, Caller { level, address: None }, hello));
     }
 
-    /// Sends `Hello` from an edge process with this incarnation and port.
     pub(super) fn hello_of(&mut self, link: LinkId, edge: u64, incarnation: u64, port: u16) {
         let hello = Hello {
             edge: NodeId(edge),
@@ -398,8 +391,6 @@ impl World {
         self.event(Event::Receipts(link, Receipts { seq, items: Vec::new(), steps: vec![step] }));
     }
 
-    // ------------------------------------------------------------ terminals
-
     pub(super) fn register(&mut self, ids: &[&str]) -> Vec<TerminalNo> {
         match self.apply(registration(ids)) {
             Applied::Registered { nos, .. } => nos,
@@ -422,8 +413,7 @@ impl World {
         }
     }
 
-    /// Returns a Bind for a persistent session.
-    pub(super) fn lasting(&self, id: &str) -> Bind {
+    pub(super) fn persistent(&self, id: &str) -> Bind {
         Bind { clean_start: false, session_expiry_s: 60, ..self.bind(id) }
     }
 
@@ -545,8 +535,6 @@ impl World {
         self.event(Event::Control(client.link, frame));
     }
 
-    // ------------------------------------------------------------ pushes
-
     pub(super) fn push(&mut self, audience: Audience, qos: Qos) -> PushId {
         match self.apply(CommandBody::AcceptPush(accept(audience, qos))) {
             Applied::Accepted { push, .. } => push,
@@ -568,7 +556,6 @@ impl World {
     }
 }
 
-/// A terminal with a connection.
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub(super) link: LinkId,
@@ -641,7 +628,6 @@ pub(super) fn accept(audience: Audience, qos: Qos) -> AcceptPush {
     }
 }
 
-/// Returns the push ids of a page.
 pub(super) fn owed(page: Option<Owed>) -> Option<Vec<PushId>> {
     page.map(|page| page.pushes.iter().map(|owed| owed.push).collect())
 }

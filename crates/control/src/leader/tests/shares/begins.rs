@@ -7,7 +7,7 @@ fn assigned() -> (World, TerminalNo, PushId, Client, Client) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let binds = vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))];
+    let binds = vec![(a, w.persistent("m-1")), (b, w.persistent("m-2"))];
     let (share, mut clients) = members(&mut w, binds, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
     assert_eq!(w.leader.shares.holder(share, push), Some(clients[0].no()));
@@ -67,7 +67,7 @@ fn assigned_to_registered() -> (World, TerminalNo, PushId, Client, Client, Comma
     w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     w.register(&["m-1", "m-2"]);
     let (a, b) = (w.link_edge(1), w.link_edge(2));
-    let binds = vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))];
+    let binds = vec![(a, w.persistent("m-1")), (b, w.persistent("m-2"))];
     let (share, mut clients) = members(&mut w, binds, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
     assert_eq!(w.leader.shares.holder(share, push), Some(clients[0].no()));

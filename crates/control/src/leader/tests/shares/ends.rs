@@ -8,7 +8,7 @@ fn assigned(is_persistent: bool, qos: Qos) -> (World, TerminalNo, PushId, Client
     w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     let (a, b) = (w.link_edge(1), w.link_edge(2));
     let binds = match is_persistent {
-        true => vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))],
+        true => vec![(a, w.persistent("m-1")), (b, w.persistent("m-2"))],
         false => vec![(a, w.bind("m-1")), (b, w.bind("m-2"))],
     };
     let (share, mut clients) = members(&mut w, binds, qos);
@@ -40,7 +40,7 @@ fn a_push_that_is_recalled_before_a_deleted_members_edge_has_reported_is_sent() 
 #[test]
 fn a_persistent_member_with_qos_2_is_replaced_only_after_its_linked_edge_has_reported_the_end() {
     let (mut w, share, push, first, second) = assigned(true, Qos::ExactlyOnce);
-    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
+    w.request(second.link, SessionRequestBody::Bind(w.persistent("m-1")));
     pass_seconds(&mut w, 5, &[first.link, second.link]);
     assert!(w.bound(second.link).is_none());
     assert_eq!(w.leader.shares.holder(share, push), Some(first.no()));
@@ -53,7 +53,7 @@ fn an_edge_that_resumes_during_a_takeover_closes_the_old_connection_before_it_is
     let (mut w, _, _, first, second) = assigned(true, Qos::ExactlyOnce);
     w.event(Event::LinkClosed(first.link));
     w.commits = false;
-    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
+    w.request(second.link, SessionRequestBody::Bind(w.persistent("m-1")));
     while !w.leader.binds.is_opening(&(APP, terminal("m-1"))) {
         w.commit_held();
     }

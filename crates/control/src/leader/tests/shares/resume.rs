@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_new_leader_learns_who_holds_what_before_it_gives_what_is_older_than_itself() {
+fn a_new_leader_assigns_inherited_pushes_only_after_all_edges_have_resumed() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let (one, two) = (w.push_news(Qos::AtLeastOnce), w.push_news(Qos::AtLeastOnce));
     w.change_leader();
@@ -73,7 +73,7 @@ fn a_member_that_returns_to_a_new_leader_gets_nothing_that_an_absent_one_has_beg
         w.change_leader();
         w.relink(1, Vec::new(), Vec::new());
         let link = w.relink(2, Vec::new(), Vec::new());
-        w.request(link, SessionRequestBody::Bind(w.lasting("m-2")));
+        w.request(link, SessionRequestBody::Bind(w.persistent("m-2")));
         let bound = w.bound(link).expect("bound");
         assert_eq!(bound.outbound.len(), 1);
         w.pull(link, second.no(), bound.epoch, PushId(0));
@@ -96,7 +96,7 @@ fn a_begun_push_goes_to_nobody_else_if_its_session_ends_before_a_new_leader_has_
     w.pass(1_000);
     w.pass(2_000);
     assert!(w.tables.session(first.no()).is_none());
-    w.request(link, SessionRequestBody::Bind(w.lasting("m-2")));
+    w.request(link, SessionRequestBody::Bind(w.persistent("m-2")));
     let bound = w.bound(link).expect("bound");
     w.pull(link, second.no(), bound.epoch, PushId(0));
     assert_eq!(shared_deliveries(&w.take(link)), []);

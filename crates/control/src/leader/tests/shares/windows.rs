@@ -10,7 +10,7 @@ fn one(level: Level) -> (World, TerminalNo, Client, LinkId) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
     let (link, from) = (w.link_edge_at(1, level), w.link_edge(2));
-    let bind = w.lasting("m-1");
+    let bind = w.persistent("m-1");
     let (share, mut clients) = members(&mut w, vec![(link, bind)], Qos::AtLeastOnce);
     (w, share, clients.remove(0), from)
 }
@@ -29,7 +29,7 @@ fn publish_bundles(w: &mut World, from: LinkId, bundles: usize) {
     }
 }
 
-/// Returns credit for everything that the member was given, and commits no receipt.
+/// Sends credit, but no receipt, for every push that the member was given. Returns their ids.
 fn acknowledge(w: &mut World, member: &Client, share: TerminalNo) -> Vec<u64> {
     let given = shared_deliveries(&w.take(member.link));
     assert!(given.iter().all(|delivery| delivery.message.is_some()));

@@ -18,7 +18,7 @@ struct Group {
 }
 
 impl Group {
-    /// Has a push for this many phones.
+    /// Creates a group with one push for this many phones.
     fn new(phones: usize) -> Self {
         let ids: Vec<_> = (0..phones).map(|n| n.to_string()).collect();
         let ids: Vec<_> = ids.iter().map(String::as_str).collect();
