@@ -27,9 +27,9 @@ pub enum EdgeControl {
     Bindings(Vec<BindingReport>),
     /// Part of the resume, and sent on later changes: the filters that have subscribers on this edge.
     Filters(FilterDelta),
-    /// Part of the resume: the pushes handed to this edge whose receipts are not committed yet, whether they are
-    /// queued, written or in the outbox, except those that are [returned](crate::Outcome::Returned). The leader delivers
-    /// any other owed push again.
+    /// Part of the resume: the pushes handed to this edge whose receipts are not committed yet, whether they
+    /// are queued, written or in the outbox. A share's push that the edge has [given
+    /// back](crate::Outcome::Returned) is left out. The leader delivers any other owed push again.
     InFlight(Vec<(PushId, TerminalSet)>),
     /// Part of the resume: like [`Self::InFlight`], for the pushes that members hold for their shares.
     SharedInFlight(Vec<SharedInFlight>),
@@ -51,8 +51,9 @@ pub enum EdgeControl {
         /// The unacknowledged deliveries, as in [`super::Unbind::unacknowledged`].
         unacknowledged: Option<Vec<Unacknowledged>>,
     },
-    /// The edge is about to exit, so the leader declares it dead as soon as the link closes. Sent once all of the edge's
-    /// commands are committed; a leader without [`Self::Intake`] gets it when the shutdown begins.
+    /// The edge is about to exit, so the leader declares it dead as soon as the link closes. Sent once all of
+    /// the edge's commands are committed. A leader that does not know [`Self::Intake`] is sent this frame
+    /// when the shutdown begins.
     Draining,
     /// The edge's program version, sent right after `Hello`. Needs [`Level::V0_2`].
     #[serde(rename = "Release")]
@@ -65,26 +66,28 @@ pub enum EdgeControl {
     /// The status of the bridges that the edge runs, if any. Sent after `Welcome` and every second. Needs
     /// [`Level::V0_2`].
     Bridges(Vec<BridgeState>),
-    /// The losses of those bridges. Sent before each [`Self::Bridges`]. Needs [`Level::V0_3`].
+    /// Counts of the messages that the edge's bridges have lost. Sent before each [`Self::Bridges`]. Needs
+    /// [`Level::V0_3`].
     BridgeReports(Vec<BridgeReport>),
     /// The connections and refusals since the last report. The leader does not respond. Needs [`Level::V0_3`].
     Connections(crate::last_connection::ConnectionReport),
-    /// Like [`Self::SharedInFlight`], for the pushes that the edge would return with [`crate::Outcome::Returned`]. Needs
-    /// [`Level::V0_3`].
+    /// Like [`Self::SharedInFlight`], for the pushes that came with an [`Assignment`]. Needs [`Level::V0_3`].
     AssignedInFlight(Vec<(SharedInFlight, Assignment)>),
     /// Frees places in the windows of shares' members before the receipts are committed. It gets no reply, and is not
     /// resent. Needs [`Level::V0_4`].
     Credits(Vec<Credit>),
-    /// Part of the resume: the edge's last sequence number in [`Lane::Publish`]. Later numbers carry no messages of
-    /// connections that had ended before the resume. Needs [`Level::V0_4`].
+    /// Part of the resume: the edge's last sequence number in [`Lane::Publish`]. All messages of connections
+    /// that ended before the resume have this number or a lower one. Needs [`Level::V0_4`].
     LastPublish(u64),
-    /// The edge waits for the commit of [`Lane::Receipts`] up to this sequence number, which may not have arrived yet.
-    /// Sent only for batches that [may wait](super::Receipts::may_wait). Needs [`Level::V0_4`].
+    /// Asks the leader to commit [`Lane::Receipts`] up to this sequence number without delay. The batch
+    /// itself may arrive after this frame. Sent only for batches that [may wait](super::Receipts::may_wait).
+    /// Needs [`Level::V0_4`].
     AwaitReceipts(u64),
     /// What the node's own configuration sets. Sent after `Welcome` and after every change. Needs [`Level::V0_4`].
     Settings(NodeSettings),
-    /// Each listener, and whether the edge serves it. The first is that of [`NodeAddresses::mqtt`]. Sent before the
-    /// resume unless all are served, and after every change. Needs [`Level::V0_4`].
+    /// Each listener, and whether the edge accepts connections on it. The first is the listener of
+    /// [`NodeAddresses::mqtt`]. Sent after every change, and before the resume if any listener is out of
+    /// service. Needs [`Level::V0_4`].
     Served(Vec<(ListenerKind, bool)>),
     /// The response to [`LeaderControl::PublicTls`]. Sent after every change, and repeated after `Welcome`. Needs
     /// [`Level::V0_4`].
@@ -94,20 +97,17 @@ pub enum EdgeControl {
 /// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credit {
-    /// The member.
     pub member: TerminalNo,
-    /// Its Receive Maximum within the edge's limit, if it has stated one.
+    /// The member's Receive Maximum, capped by the edge's limit. `None` if its CONNECT had none.
     pub receive_maximum: Option<u16>,
     /// Each push with its share. Empty if the edge only reports a low Receive Maximum.
     pub pushes: Vec<(PushId, TerminalNo)>,
 }
 
-/// Identifies an edge to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The edge's node id, which must match its certificate.
     pub edge: NodeId,
-    /// The edge's current incarnation.
     pub incarnation: Incarnation,
     /// The addresses at which terminals and other nodes reach the edge.
     pub addresses: NodeAddresses,
@@ -116,11 +116,8 @@ pub struct Hello {
 /// One current binding, which the edge reports again on a new link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindingReport {
-    /// The terminal's app.
     pub app: AppId,
-    /// The terminal's id.
     pub terminal: TerminalId,
-    /// The terminal's number, if it has one.
     pub no: Option<TerminalNo>,
     /// The binding's epoch. If two edges report the same terminal, the higher epoch wins.
     pub epoch: Epoch,
@@ -209,15 +206,17 @@ pub enum LeaderControl {
     /// The cluster's level, sent on a new link and after every change. The edge's commands must not need a higher
     /// level, because any control node may lead next. Needs [`Level::V0_2`].
     Level(Level),
-    /// Like [`Self::Refused`] with `incarnation_over`, but the new incarnation must exceed this one. That matters if an
-    /// earlier incarnation started while the edge's clock was ahead. Needs [`Level::V0_2`].
+    /// Like [`Self::Refused`] with `incarnation_over`, and the edge's next incarnation must exceed the one
+    /// given here. The edge's clock alone does not ensure that if it was ahead when an earlier incarnation
+    /// began. Needs [`Level::V0_2`].
     LifeOver(Incarnation),
     /// Replaces [`Self::Peers`], and names the transport of each address. Needs [`Level::V0_2`].
     PeerListeners(Vec<(ListenerKind, String)>),
     /// The maximum number of subscriptions per session, for each app that sets one. Sent on a new link and after every
     /// change. Needs [`Level::V0_2`].
     SubscriptionQuotas(Vec<(AppId, u32)>),
-    /// Whether the edge is drained. Sent when its [`Intake`] disagrees. Needs [`Level::V0_2`].
+    /// Whether the edge is drained. Sent when the edge's last [`Intake`] says otherwise. Needs
+    /// [`Level::V0_2`].
     Drained(bool),
     /// Instructs the edge to disconnect and redirect some terminals. Needs [`Level::V0_2`].
     SendAway(SendAway),
@@ -233,13 +232,14 @@ pub enum LeaderControl {
     Logins(Box<Logins>, Vec<(AppId, String)>),
     /// The current [`crate::login::LoginCounts::voided`], sent on the same occasions as [`Self::Logins`].
     UsersVoided(u64),
-    /// All bridges with their edges. Sent once they are placed and after every change, unless the cluster never had a
-    /// bridge. Needs [`Level::V0_2`].
+    /// All bridges, each with the edge that runs it. Sent once the leader has assigned them to edges and
+    /// after every change, unless the cluster never had a bridge. Needs [`Level::V0_2`].
     Bridges(Vec<Placed>),
     /// The apps' selections of events. Sent after `Welcome`, unless no app ever selected any, and after every change.
     /// Needs [`Level::V0_2`].
     Events(Choices),
-    /// The step options for the [`Self::Logins`] that follows. Sent only if a step has options. Needs [`Level::V0_3`].
+    /// The options of the login steps in the [`Self::Logins`] that follows. Sent only if a step has options.
+    /// Needs [`Level::V0_3`].
     StepOptions(OptionsByStep),
     /// The serials of the most recently changed or removed users. Sent on a new link, so that their connections are
     /// closed before anything is delivered. Needs [`Level::V0_3`].
@@ -249,15 +249,16 @@ pub enum LeaderControl {
     /// The apps that drop a denied PUBLISH and keep the connection open. Sent on a new link and after every change.
     /// Needs [`Level::V0_3`].
     DroppingApps(Vec<AppId>),
-    /// Like [`super::Deliver::Withdraw`], for reported pushes whose withdrawal the edge may have missed. Precedes
-    /// [`Self::Resumed`], after which the edge would write them. Needs [`Level::V0_3`].
+    /// Like [`super::Deliver::Withdraw`], for pushes in the resume whose withdrawal the edge may have missed.
+    /// Precedes [`Self::Resumed`], after which the edge would write them to terminals. Needs [`Level::V0_3`].
     Withdrawn(Vec<(PushId, TerminalSet)>),
-    /// The default app has had a sign-out, which revokes by date. So the edge must ask for the date of each client
-    /// certificate with [`crate::login::LoginAsk::AdmitLogin`]. On a new link it precedes [`Self::Keys`]. Needs
+    /// A terminal of the default app has been signed out, which revokes what was issued to it earlier. The
+    /// edge must therefore have the leader check the date of each client certificate, with
+    /// [`crate::login::LoginAsk::AdmitLogin`]. On a new link this precedes [`Self::Keys`]. Needs
     /// [`Level::V0_3`].
     HasSignOuts,
-    /// Replaces [`Self::Welcome`] if the incarnation had started before this link, so that a process notices when an
-    /// earlier one has used its number. Needs [`Level::V0_4`].
+    /// Replaces [`Self::Welcome`] if the leader already knew the incarnation. A new process of an edge thus
+    /// notices that an earlier process has used the same incarnation. Needs [`Level::V0_4`].
     WelcomeBack(Welcome),
     /// The cluster's settings, sent after every change. On a new link the frame precedes [`Self::Welcome`], and is
     /// omitted if there are none. Needs [`Level::V0_4`].
@@ -274,19 +275,13 @@ pub struct Stats {
     pub connected: u64,
     /// The current number of subscriptions of those connections.
     pub subscriptions: u64,
-    /// The number of MQTT packets received.
     pub packets_received: u64,
-    /// The number of MQTT packets sent.
     pub packets_sent: u64,
-    /// The number of PUBLISH packets received.
     pub publishes_received: u64,
-    /// The number of PUBLISH packets sent.
     pub publishes_sent: u64,
     /// The number of QoS 0 messages dropped for a subscriber, or because there was no leader.
     pub publishes_dropped: u64,
-    /// The number of bytes received.
     pub bytes_received: u64,
-    /// The number of bytes sent.
     pub bytes_sent: u64,
     /// The number of stored sessions, connected or not. The leader sets it for the cluster.
     pub sessions: u64,
@@ -315,12 +310,10 @@ impl std::ops::AddAssign for Stats {
 /// A push that a member of a share holds and has not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedInFlight {
-    /// The push's id.
     pub push: PushId,
-    /// The share's number, which receipts name.
+    /// The share's number. The receipt for the push has this number instead of the member's.
     #[serde(rename = "group")]
     pub share: TerminalNo,
-    /// The member that holds the push.
     pub member: TerminalNo,
 }
 
@@ -331,24 +324,20 @@ pub type HeldForShare = (SharedInFlight, Option<Assignment>);
 /// id ([MQTT-4.4.0-1]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unacknowledged {
-    /// The packet id of the PUBLISH.
     pub packet_id: u16,
-    /// The push that it carried.
     pub push: PushId,
-    /// The number that the receipt will name: the terminal's, or that of the share for which it received the push.
+    /// The number to put in the receipt: the terminal's, or that of the share for which it received the push.
     pub target: TerminalNo,
 }
 
 /// The leader's response to [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The leader's node id.
     pub leader: NodeId,
-    /// The leader's Raft term.
     pub term: u64,
     /// How long the edge may serve after sending its last acknowledged heartbeat, in milliseconds.
     pub lease_ms: u64,
-    /// The interval between heartbeats, in milliseconds.
+    /// The interval between heartbeats.
     pub heartbeat_ms: u64,
     /// For each lane, the sequence number up to which every command was applied and, as far as the leader remembers,
     /// none was refused. The edge resends the later commands that have had no response.

@@ -18,8 +18,9 @@ use crate::{
 /// A frame from the leader to an edge on the deliver stream. The order of these frames is the dispatch order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Deliver {
-    /// A push for this edge's live terminals; an urgent push names all of its audience that is bound here. The edge
-    /// skips a terminal that cannot take the push in order, and that terminal pulls it later.
+    /// A push for this edge's live terminals. The targets of an urgent push also include terminals that are
+    /// catching up. The edge skips a terminal that cannot take the push in order, and that terminal pulls it
+    /// later.
     Push(PushDelivery),
     /// The response to [`super::SessionRequestBody::Pull`].
     Owed(Owed),
@@ -37,13 +38,13 @@ pub enum Deliver {
     Shared(SharedDelivery),
     /// Like [`Self::Withdraw`], for a push that a member holds for its share.
     WithdrawShared(SharedInFlight),
-    /// Sent after a resume: these terminals were reported live, but missed more than the leader resends, so they must
-    /// pull.
+    /// Makes these terminals pull. Sent after a resume that reported them as live, if they have missed more
+    /// pushes than the leader resends by itself.
     Behind(TerminalSet),
     /// Like [`Self::Push`], with the data for latency metrics and tracing. Needs [`crate::Level::V0_2`].
     Timed(PushDelivery, Timing),
-    /// Maps a wave to its push. Precedes a frame that names a wave of a push with a live trace. Needs
-    /// [`crate::Level::V0_2`].
+    /// Tells the edge which push a wave belongs to. Precedes a frame with the wave's id, if the push has a
+    /// live trace. Needs [`crate::Level::V0_2`].
     Wave {
         /// The wave's id, which that frame uses.
         wave: PushId,
@@ -57,34 +58,40 @@ pub enum Deliver {
     Attributes(Vec<(TerminalNo, Attributes)>),
     /// Repeats a [`super::LeaderControl::Revoke`], so that no later push overtakes it. Needs [`crate::Level::V0_3`].
     Revoke(AppId, Option<TerminalId>, u64),
-    /// Repeats a [`super::LeaderControl::Unbind`] for the same reason. The edge responds only to the original. Needs
-    /// [`crate::Level::V0_3`].
+    /// Repeats a [`super::LeaderControl::Unbind`], so that no later push overtakes it. The edge responds only
+    /// to the original. Needs [`crate::Level::V0_3`].
     Close(AppId, TerminalId, Epoch, UnbindReason),
     /// A QoS 0 message. From [`crate::Level::V0_3`] on, the leader sends these here instead of on the transient stream.
     Transient(Order, Transient),
-    /// The response to [`super::PublishBody::Relay`], sent after all pushes up to its position. An error means that the
-    /// message was relayed but not retained, except that from [`crate::Level::V0_4`], `Unavailable` means that the
-    /// edge must relay it. It is also the response, never an error, to an accepted push that has best-effort subscribers
-    /// on its publisher's edge. Needs [`crate::Level::V0_3`].
+    /// The response to [`super::PublishBody::Relay`], sent after all pushes up to the message's position.
+    /// Needs [`crate::Level::V0_3`].
+    ///
+    /// An error means that the message was relayed but not stored as retained. The exception, from
+    /// [`crate::Level::V0_4`], is `Unavailable`: the leader has not relayed the message, and the edge must do
+    /// so.
+    ///
+    /// The leader also uses this frame to confirm an accepted push that has best-effort subscribers on the
+    /// publisher's edge.
     Relayed(Order, Published),
-    /// A session reply that must be ordered among the pushes: a page of retained messages that was read, or a
-    /// subscription change that took effect, after this push and before the next. Needs [`crate::Level::V0_3`].
+    /// A session reply that must be ordered among the pushes: a page of retained messages, or a subscription
+    /// change. The page was read, or the change took effect, after the given push and before the next. Needs
+    /// [`crate::Level::V0_3`].
     Reply(PushId, SessionReply),
     /// An update of [`super::LeaderControl::Logins`], sent here so that no later push overtakes it. Needs
     /// [`crate::Level::V0_3`].
     Logins(Box<(Logins, OptionsByStep)>, Vec<(AppId, String)>),
-    /// Like [`Self::Shared`], but the edge returns the push with [`crate::Outcome::Returned`], also on a later link.
-    /// Needs [`crate::Level::V0_3`].
+    /// Like [`Self::Shared`], with an assignment number. If the edge does not write the push, it reports
+    /// [`crate::Outcome::Returned`] with that number, even on a later link. Needs [`crate::Level::V0_3`].
     Assigned(SharedDelivery, Assignment),
     /// Like [`Self::WithdrawShared`], for a push that came in [`Self::Assigned`]. Needs [`crate::Level::V0_3`].
     WithdrawAssigned(SharedInFlight, Assignment),
-    /// Like one [`Self::Timed`] for each head. Needs [`crate::Level::V0_3`].
+    /// Like one [`Self::Timed`] for each [`DirectPush`]. Needs [`crate::Level::V0_3`].
     Bundle(DirectPushes),
-    /// Repeats the response to a bundle after the deliveries of its [deferred](super::BundleResults::deferred) messages.
-    /// Needs [`crate::Level::V0_3`].
+    /// Repeats the response to a bundle, after the deliveries of its
+    /// [deferred](super::BundleResults::deferred) messages. Needs [`crate::Level::V0_3`].
     Published(Published),
-    /// Asks a member to return a push that is still owed to its share, unless its session has written it. Unlike a
-    /// withdrawal, this leaves a written push to be completed or redelivered. Needs [`crate::Level::V0_3`].
+    /// Asks the edge to give back a share's push that it has not written to the member yet. Unlike after a
+    /// withdrawal, a written push is still completed or redelivered. Needs [`crate::Level::V0_3`].
     Reclaim(SharedInFlight, Option<Assignment>),
     /// Like one [`Self::Owed`] for each terminal. Needs [`crate::Level::V0_3`].
     OwedMany(OwedMany),
@@ -93,20 +100,22 @@ pub enum Deliver {
     /// These terminals may have passed over pushes that quiet hours held, and must pull their ordinary pushes from the
     /// start. Until they do, the leader ignores their pulls. Needs [`crate::Level::V0_3`].
     Rewind(TerminalSet),
-    /// Precedes a push that obeys quiet hours and has best-effort subscribers on this edge. Needs [`crate::Level::V0_3`].
+    /// Precedes a push that obeys quiet hours and has best-effort subscribers on this edge. Needs
+    /// [`crate::Level::V0_3`].
     Mute(Mute),
     /// Like one [`Self::Assigned`] for each push. Needs [`crate::Level::V0_4`].
     AssignedBundle(Bundle<AssignedPush>),
-    /// Precedes a push that has best-effort subscribers on this edge, and names the terminals of its audience that are
-    /// not among its targets. They must get no best-effort copy, because their status would deny it. Needs
-    /// [`crate::Level::V0_4`].
+    /// Precedes a push that has best-effort subscribers on this edge, and lists the terminals of its audience
+    /// that are not among its targets. They must get no best-effort copy, or they would have received a push
+    /// that their status shows as pending. Needs [`crate::Level::V0_4`].
     OtherAudience(PushId, TerminalSet),
-    /// Precedes a [`Self::Timed`] or [`Self::OwedMany`] with the metadata of some of its pushes, by ascending id. None of
-    /// them is recalled. Sent only after the edge has asked for [recalls](super::Lookup::Recalls) on this link. Needs
-    /// [`crate::Level::V0_4`].
+    /// The metadata of some pushes in the next [`Self::Timed`] or [`Self::OwedMany`], by ascending id. None
+    /// of these pushes is recalled. Sent only after the edge has asked for [recalls](super::Lookup::Recalls)
+    /// on this link. Needs [`crate::Level::V0_4`].
     Metadata(Vec<(PushId, PushMetadata)>),
-    /// Replaces [`Self::Bundle`] under the same conditions. With this [offset of log time](crate::rows::TimeRow::ahead_ms),
-    /// the heads imply [their metadata](PushMetadata::of_bundled). Needs [`crate::Level::V0_4`].
+    /// Replaces [`Self::Bundle`] once the edge has asked for recalls on this link. Adds the [offset of log
+    /// time](crate::rows::TimeRow::ahead_ms), with which the edge can compute [each push's
+    /// metadata](PushMetadata::of_bundled). Needs [`crate::Level::V0_4`].
     DescribedBundle(DirectPushes, i64),
 }
 
@@ -115,20 +124,21 @@ pub enum Deliver {
 pub struct Mute {
     /// The push or wave.
     pub push: PushId,
-    /// Its app.
     pub app: AppId,
     /// May include terminals of other apps, which the push does not reach anyway.
     pub terminals: TerminalSet,
-    /// Whether those that were muted for the app's previous push on this link are meant too.
+    /// Whether `terminals` extends the set of the app's previous `Mute` on this link, instead of replacing
+    /// it.
     pub is_addition: bool,
 }
 
-/// A frame with a single message counts as one more frame for each so many bytes of it.
+/// A frame with a single message weighs one more for every this many bytes of the message.
 const LEN_PER_WEIGHT: usize = 32 * 1024;
 
 impl Deliver {
-    /// Returns what the frame counts in a queue: a bundle counts like a frame for each head, and a long message like
-    /// several frames. A page of retained messages counts once, because an edge asks for few at a time.
+    /// Returns how much the frame counts towards a queue's limit. A bundle counts once for each of its
+    /// entries, and a long message several times. A page of retained messages counts once, because an edge
+    /// asks for few pages at a time.
     pub fn weight(&self) -> usize {
         match self {
             Self::Bundle(all) | Self::DescribedBundle(all, _) => all.pushes.len(),
@@ -143,12 +153,11 @@ impl Deliver {
     }
 }
 
-/// Pushes of one log entry, in the order of their ids. A push has one head for each of its terminals.
+/// Pushes of one log entry, in the order of their ids. A push has one [`DirectPush`], its *head* in the
+/// bundle, for each of its terminals.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DirectPushes {
-    /// When the pushes were accepted.
     pub accepted_at_ms: LeaderMs,
-    /// The pushes and their messages.
     pub pushes: Bundle<DirectPush>,
 }
 
@@ -164,7 +173,6 @@ impl DirectPushes {
         }
     }
 
-    /// Returns each push with its terminals.
     pub fn targets(&self) -> Vec<(PushId, TerminalSet)> {
         let mut all = Vec::new();
         self.for_each_push(|heads, _, _| {
@@ -177,29 +185,24 @@ impl DirectPushes {
 /// A push for one terminal. The fields mean the same as those of [`PushDelivery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectPush {
-    /// The push's id.
     pub push: PushId,
-    /// The terminal.
     pub target: TerminalNo,
-    /// Whether the terminal is marked.
+    /// See [`PushDelivery::targets_marked`].
     pub marked: bool,
     /// Whether best-effort subscriptions receive the push too.
     pub best_effort: bool,
     /// The time from which the push must not be handed out.
     pub expires_at_ms: LeaderMs,
-    /// Whether the push overtakes ordinary pushes.
     pub urgent: bool,
 }
 
 impl DirectPush {
-    /// Returns the push's head.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
         PushHead::new(self.push, self.expires_at_ms).with_urgency(self.urgent)
     }
 }
 
-/// The start time and trace context of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
     /// When the push was accepted or, for a wave, when the wave was dispatched.
@@ -211,7 +214,6 @@ pub struct Timing {
 /// A push for one member of a share.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SharedDelivery {
-    /// The push, the share that receipts name, and the member.
     pub to: SharedInFlight,
     /// The QoS granted to the member's subscription.
     pub granted: Qos,
@@ -221,7 +223,6 @@ pub struct SharedDelivery {
     pub dup: bool,
     /// The message, as in [`PushDelivery::message`].
     pub message: Option<Message>,
-    /// Whether the push overtakes ordinary pushes.
     pub urgent: bool,
 }
 
@@ -239,7 +240,6 @@ impl SharedDelivery {
         }
     }
 
-    /// Returns the push's head.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
         PushHead::new(self.to.push, self.expires_at_ms).with_urgency(self.urgent)
@@ -249,7 +249,6 @@ impl SharedDelivery {
 /// The head of a message in [`Deliver::AssignedBundle`]. The fields mean the same as those of [`SharedDelivery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedPush {
-    /// The push, the share that receipts name, and the member.
     pub to: SharedInFlight,
     /// The QoS granted to the member's subscription.
     pub granted: Qos,
@@ -257,21 +256,18 @@ pub struct AssignedPush {
     pub expires_at_ms: LeaderMs,
     /// Whether another member held the push before.
     pub dup: bool,
-    /// Whether the push overtakes ordinary pushes.
     pub urgent: bool,
-    /// The number with which the edge returns the push.
+    /// The number for [`crate::Outcome::Returned`], in case the edge does not write the push.
     pub assignment: Assignment,
 }
 
 impl AssignedPush {
-    /// Takes everything but the message from a delivery.
     #[inline]
     pub fn new(delivery: &SharedDelivery, assignment: Assignment) -> Self {
         let SharedDelivery { to, granted, expires_at_ms, dup, urgent, .. } = *delivery;
         Self { to, granted, expires_at_ms, dup, urgent, assignment }
     }
 
-    /// Returns the push's head.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
         PushHead::new(self.to.push, self.expires_at_ms).with_urgency(self.urgent)
@@ -285,9 +281,10 @@ pub struct PushDelivery {
     pub push: PushId,
     /// This edge's terminals in the audience; [`Deliver::Push`] says which are included.
     pub targets: TerminalSet,
-    /// The marked terminals among the targets. In a topic push, a mark means that the terminal's subscriptions grant
-    /// only QoS 0. In an identity push, from [`crate::Level::V0_3`] on, it means that the terminal is in the audience
-    /// only because it subscribes, so it needs permission for the topic.
+    /// The targets that need special handling, called *marked*. In a topic push, these are the terminals
+    /// whose subscriptions grant only QoS 0. In an identity push, from [`crate::Level::V0_3`] on, they are
+    /// the terminals that are in the audience only because they subscribe, and so need permission for the
+    /// topic.
     #[serde(rename = "targets_qos0")]
     pub targets_marked: TerminalSet,
     /// Whether to also deliver the push to the edge's matching best-effort subscriptions, once and without status.
@@ -297,7 +294,6 @@ pub struct PushDelivery {
     pub expires_at_ms: LeaderMs,
     /// The message, unless this edge has received it before or it is large. The edge fetches a message that it lacks.
     pub message: Option<Message>,
-    /// Whether the push overtakes ordinary pushes.
     pub urgent: bool,
 }
 
@@ -316,7 +312,6 @@ impl PushDelivery {
         }
     }
 
-    /// Returns the push's head.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
         PushHead::new(self.push, self.expires_at_ms).with_urgency(self.urgent)
@@ -326,7 +321,6 @@ impl PushDelivery {
 /// A page of the pushes that are owed to a terminal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Owed {
-    /// The terminal's number.
     pub no: TerminalNo,
     /// The binding's epoch. A page for an older binding is ignored.
     pub epoch: Epoch,
@@ -338,7 +332,6 @@ pub struct Owed {
     pub live: bool,
 }
 
-/// One push owed to a terminal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwedPush {
     /// The id of the push or wave.
@@ -350,12 +343,10 @@ pub struct OwedPush {
     pub marked: bool,
     /// Whether the push may have been sent before, so that DUP must be set.
     pub dup: bool,
-    /// Whether the push overtakes ordinary pushes.
     pub urgent: bool,
 }
 
 impl OwedPush {
-    /// Creates an entry that is not marked and has not been sent before.
     #[inline]
     pub fn new(head: PushHead<LeaderMs>) -> Self {
         Self {
@@ -367,7 +358,6 @@ impl OwedPush {
         }
     }
 
-    /// Returns the push's head.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
         PushHead::new(self.push, self.expires_at_ms).with_urgency(self.urgent)

@@ -16,20 +16,18 @@ pub const INBOX_REQUESTS_MAX: usize = 256;
 /// One HTTP request to the inbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxRequest {
-    /// The caller's proof of identity.
     pub caller: InboxCaller,
     /// The `Origin` header, which the terminal's app must list.
     pub origin: Option<String>,
-    /// The requested operation.
     pub call: InboxCall,
 }
 
-/// The caller's proof of identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InboxCaller {
     /// An inbox secret, which only the leader can check.
     Secret(InboxAccess),
-    /// A credential whose signature and expiry the edge has checked. It gives access only to the address.
+    /// A credential whose signature and expiry the edge has checked. It allows only the calls that concern
+    /// the terminal's wake address.
     Credential {
         /// The terminal's app.
         app: AppId,
@@ -44,7 +42,6 @@ pub enum InboxCaller {
     },
 }
 
-/// An operation of the inbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum InboxCall {
     /// Returns [`InboxReply::Page`].
@@ -91,7 +88,6 @@ pub enum InboxReply {
     Refused(InboxRefusal),
 }
 
-/// Why an [`InboxRequest`] failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InboxRefusal {
     /// The secret or credential is not valid for this call.
@@ -113,21 +109,19 @@ pub enum InboxRefusal {
     Unavailable,
 }
 
-/// A page of owed pushes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct InboxPage {
     /// The urgent pushes, and then the others, each in dispatch order.
     pub pushes: Vec<InboxPush>,
-    /// Those of the shown pushes that are recalled.
+    /// The recalled pushes among the `shown` list of the request.
     pub recalled: Vec<PushId>,
     /// If set, more pushes may be owed, even if this page is empty.
     pub next: Option<After>,
 }
 
-/// A push in an [`InboxPage`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxPush {
-    /// The id of the whole push.
+    /// The push's id, never that of a wave.
     pub id: PushId,
     /// The id under which the push is dispatched to this terminal.
     pub wave: PushId,
@@ -135,10 +129,7 @@ pub struct InboxPush {
     pub time_ms: u64,
     /// When the push expires, in milliseconds since the Unix epoch.
     pub expires_at_ms: u64,
-    /// Whether the push is urgent.
     pub urgent: bool,
-    /// The push's collapse key.
     pub collapse_key: Option<String>,
-    /// The message.
     pub message: Message,
 }

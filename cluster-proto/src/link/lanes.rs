@@ -14,20 +14,21 @@ use crate::{
 pub struct Receipts {
     /// The sequence number in [`super::Lane::Receipts`].
     pub seq: u64,
-    /// The sets of terminals for each push and outcome.
     pub items: Vec<Receipt>,
     /// The steps of QoS 2 exchanges in persistent sessions, in order.
     pub steps: Vec<ExchangeStep>,
 }
 
 impl Receipts {
-    /// The longest that the leader lets a batch wait for another command's log entry.
+    /// The longest time that the leader delays a batch, so that it can share a log entry with another
+    /// command.
     pub const WAIT_MS_MAX: u64 = 20;
     const WAITING_ITEMS_MAX: usize = 512;
     const WAITING_TERMINALS_MAX: u64 = 2_048;
 
-    /// Whether the batch is small and has only deliveries. From [`crate::Level::V0_4`], such a batch may wait unless
-    /// the edge sends [`super::EdgeControl::AwaitReceipts`].
+    /// Returns whether the leader may delay the batch: it is small, and reports only delivered or sent
+    /// pushes. Leaders do so from [`crate::Level::V0_4`], unless the edge sends
+    /// [`super::EdgeControl::AwaitReceipts`].
     pub fn may_wait(&self) -> bool {
         self.steps.is_empty()
             && self.items.len() <= Self::WAITING_ITEMS_MAX
@@ -40,32 +41,29 @@ impl Receipts {
 /// whichever edge the session resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExchangeStep {
-    /// The terminal's number.
     pub no: TerminalNo,
     /// The connection, as in [`super::Bind::bind_no`]. The step is ignored if that connection has lost the session.
     #[serde(rename = "connection")]
     pub bind_no: u64,
-    /// The exchange's packet id.
     pub packet_id: u16,
-    /// The step to record.
     pub step: Step,
 }
 
-/// The kind of an [`ExchangeStep`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Assigns the packet id to a push. PUBLISH is written after the commit.
     Begin {
         /// The push. For a retained message it is 0, which is no push's id, and only the packet id is stored.
         push: PushId,
-        /// The terminal or share that receipts name.
+        /// The number to put in the receipt: the terminal's, or its share's.
         target: TerminalNo,
     },
     /// PUBREC arrived, and the receipt says delivered. PUBREL is written after the commit.
     Receive,
     /// PUBCOMP arrived, or PUBREC with an error. The packet id is free.
     Complete,
-    /// Like [`Self::Begin`], for the terminal's own copy for one Subscription Identifier. Needs [`crate::Level::V0_4`].
+    /// Like [`Self::Begin`], for one *copy* of a push. A terminal may get a push once for each matching
+    /// Subscription Identifier. Not used for shares. Needs [`crate::Level::V0_4`].
     BeginCopy {
         /// The push.
         push: PushId,
@@ -74,25 +72,22 @@ pub enum Step {
         /// The copy's place among the push's QoS 2 copies.
         place: CopyPlace,
     },
-    /// The terminal has refused a copy, so this one, the push's last, no longer counts as that. Needs [`crate::Level::V0_4`].
+    /// The terminal has refused a copy of the push. Removes the mark "last" from the exchange of the last
+    /// copy, so that a resumed session reports the push as sent instead of delivered. Needs
+    /// [`crate::Level::V0_4`].
     MarkIncomplete,
 }
 
 /// The place of a copy among the QoS 2 copies of its push, in the order of writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyPlace {
-    /// Neither the first nor the last.
     Middle,
-    /// The first of several.
     First,
-    /// The last of several.
     Last,
-    /// Both the first and the last.
     Only,
 }
 
 impl CopyPlace {
-    /// Returns the place of the copy at `index` among `count` copies.
     pub fn of(index: usize, count: usize) -> Self {
         match (index == 0, index + 1 == count) {
             (false, false) => Self::Middle,
@@ -102,12 +97,10 @@ impl CopyPlace {
         }
     }
 
-    /// Returns whether no QoS 2 copy precedes this one.
     pub fn is_first(self) -> bool {
         matches!(self, Self::First | Self::Only)
     }
 
-    /// Returns whether no copy follows this one.
     pub fn is_last(self) -> bool {
         matches!(self, Self::Last | Self::Only)
     }
@@ -120,7 +113,8 @@ impl CopyPlace {
 }
 
 impl ExchangeStep {
-    /// Returns the step as the levels below 9 record it.
+    /// Converts [`Step::BeginCopy`] to [`Step::Begin`], because levels below 9 record no Subscription
+    /// Identifiers.
     #[must_use]
     pub fn without_identifier(self) -> Self {
         match self.step {
@@ -135,9 +129,7 @@ impl ExchangeStep {
 pub struct Receipt {
     /// The id of the push or wave.
     pub push: PushId,
-    /// The outcome of the delivery.
     pub outcome: Outcome,
-    /// The terminals with that outcome.
     pub terminals: TerminalSet,
 }
 
@@ -155,11 +147,9 @@ pub struct Publish {
     pub seq: u64,
     /// The publishing terminal, for logs and for the No Local option of clients without a number.
     pub terminal: TerminalId,
-    /// The content to commit.
     pub body: PublishBody,
 }
 
-/// The content of a [`Publish`] frame.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PublishBody {
     /// A PUBLISH with QoS 1 or 2, which becomes a topic push. If it is retained, it is stored as such too.
@@ -208,7 +198,8 @@ pub enum PublishBody {
     /// Several messages like [`Self::Push`], of any terminals, under one sequence number. The response is
     /// [`PublishOutcome::Each`].
     Bundle(Bundle<BundledPublish>),
-    /// Like [`Self::Push`], for [`crate::command::CommandBody::AfterExchange`].
+    /// Like [`Self::Push`], for a QoS 2 message that is accepted only if the connection's previous one was.
+    /// See [`crate::command::CommandBody::AfterExchange`].
     PushAfter {
         /// The message.
         message: Message,
@@ -219,8 +210,8 @@ pub enum PublishBody {
         /// The packet id of the connection's previous QoS 2 message, which has no PUBREC yet.
         previous: u16,
     },
-    /// Like [`Self::Push`] or [`Self::PushAfter`], for a message with a predecessor. This and the following variants need
-    /// [`crate::Level::V0_4`].
+    /// Like [`Self::Push`] or [`Self::PushAfter`], for a message with a [`Predecessor`]. This and the
+    /// following variants need [`crate::Level::V0_4`].
     PushBehind {
         /// The message.
         message: Message,
@@ -233,8 +224,8 @@ pub enum PublishBody {
         /// The connection's previous message.
         predecessor: Predecessor,
     },
-    /// Like [`Self::Bundle`], with the predecessors and the options of the messages by index. Messages beyond a list have
-    /// none.
+    /// Like [`Self::Bundle`], with each message's predecessor and options at the message's index. A list may
+    /// be shorter than the bundle; the missing entries are `None`.
     BundleWith(Bundle<BundledPublish>, Vec<Option<Predecessor>>, Vec<Option<PublishOptions>>),
     /// Several [`Self::PubRel`], of any terminals, under one sequence number and with one result.
     PubRels(Vec<Inbound>),
@@ -242,8 +233,9 @@ pub enum PublishBody {
 
 /// The place in the publish lane of an MQTT 3 connection's previous QoS 1 or 2 message, which has no response yet.
 ///
-/// Apply refuses a message whose predecessor was refused. MQTT 3 cannot report a refusal, so the client is disconnected and
-/// resends both messages, and the refused one would otherwise become the later one.
+/// Apply refuses a message whose predecessor was refused. MQTT 3 cannot report a refusal, so the edge
+/// disconnects the client, which then resends both messages. If the second had been accepted, subscribers
+/// would receive it before the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
     /// How many sequence numbers earlier it is; 0 within one bundle.
@@ -253,8 +245,9 @@ pub struct Predecessor {
 }
 
 impl Predecessor {
-    /// The tables remember the refusals among so many numbers of the lane, twice as many as an edge keeps messages. A more
-    /// distant predecessor counts as refused. Apply depends on this.
+    /// The tables remember the refusals among this many of a lane's latest sequence numbers, which is twice
+    /// as many messages as an edge keeps. A more distant predecessor counts as refused. Apply depends on this
+    /// value.
     pub const DISTANCE_MAX: u32 = 128 * 1024;
     /// Stands for a predecessor that the edge knows to be refused.
     pub const REFUSED: Self = Self { distance: u32::MAX, index: 0 };
@@ -282,7 +275,6 @@ pub struct PublishOptions {
 }
 
 impl PublishOptions {
-    /// Returns the options at an index of a bundle's list.
     #[inline]
     pub fn at(all: &[Option<Self>], index: usize) -> Self {
         all.get(index).copied().flatten().unwrap_or_default()
@@ -300,16 +292,14 @@ impl PublishOptions {
 pub struct AppReceipts {
     /// The terminal's app, which must own the pushes.
     pub app: AppId,
-    /// The terminal's number.
     pub no: TerminalNo,
-    /// Whether the pushes were displayed or opened.
     pub what: AppReceipt,
     /// The pushes, at most [`crate::limits::APP_RECEIPTS_PER_PUBLISH_MAX`].
     pub pushes: Vec<PushName>,
 }
 
 impl AppReceipts {
-    /// Leaves out the buttons, which no push has below level 9.
+    /// Removes the buttons from the receipts, for a cluster below level 9, whose pushes have no buttons.
     pub fn forget_buttons(&mut self) {
         for name in &mut self.pushes {
             if let PushName::Click(click) = name {
@@ -342,7 +332,6 @@ pub enum PushName {
 /// Identifies an inbound QoS 2 exchange in a persistent session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inbound {
-    /// The terminal's number.
     pub no: TerminalNo,
     /// The connection, as in [`super::Bind::bind_no`].
     #[serde(rename = "connection")]
@@ -356,11 +345,9 @@ pub struct Inbound {
 pub struct Published {
     /// The sequence number of the request.
     pub seq: u64,
-    /// The outcome, or the reason for the refusal.
     pub result: PublishResult,
 }
 
-/// The result of one PUBLISH.
 pub type PublishResult = Result<PublishOutcome, RefuseReason>;
 
 /// The outcome of a committed PUBLISH.
@@ -389,13 +376,13 @@ pub struct BundleResults {
     over_quota: u64,
     stale: u64,
     not_authorized: u64,
-    /// These messages have best-effort subscribers on the same edge, so their acknowledgements must follow their
-    /// deliveries. If there are any, [`super::Deliver::Published`] completes the response.
+    /// The messages that have best-effort subscribers on the publisher's edge, and must not be acknowledged
+    /// before they are delivered there. If there are any, [`super::Deliver::Published`] completes the
+    /// response.
     pub deferred: u64,
 }
 
 impl BundleResults {
-    /// Records the result of one message.
     pub fn set(&mut self, index: usize, result: PublishResult) {
         *match result {
             Ok(PublishOutcome::NoSubscribers) => &mut self.no_subscribers,
@@ -411,12 +398,10 @@ impl BundleResults {
         self.over_quota | self.stale | self.not_authorized
     }
 
-    /// Returns whether there is a refused message at this index.
     pub fn is_refused(&self, index: u8) -> bool {
         self.refused().checked_shr(index.into()).is_some_and(|bits| bits & 1 == 1)
     }
 
-    /// Returns the result of one message.
     #[inline]
     pub fn get(&self, index: usize) -> PublishResult {
         match [self.over_quota, self.stale, self.not_authorized, self.no_subscribers]
@@ -434,14 +419,12 @@ impl BundleResults {
 /// An edge's request for a message that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetch {
-    /// The push whose message is wanted.
     pub push: PushId,
 }
 
 /// The leader's response to [`Fetch`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Payload {
-    /// The requested push.
     pub push: PushId,
     /// The message; `None` if the push has been purged or has expired.
     pub message: Option<Message>,
@@ -452,7 +435,6 @@ pub struct Payload {
 pub struct Transient {
     /// The edge that the message came from. It is never sent back there.
     pub origin: NodeId,
-    /// The message's app.
     pub app: AppId,
     /// The topic, by which the leader routes the message.
     pub topic: String,
@@ -468,7 +450,8 @@ pub struct Transient {
 /// The position of a QoS 0 message relative to pushes. Both fields are 0 until its publisher has used the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// The message was published at or after this position, so a subscription committed before it receives the message.
+    /// The message counts as published after this push. A subscription that was committed before this push
+    /// therefore receives the message.
     pub position: PushId,
     /// The last push that the message must not overtake. It is at most `position`, if that is set.
     pub after: PushId,
@@ -480,7 +463,6 @@ impl Order {
         Self { position, after: position }
     }
 
-    /// Returns whether the order has a position.
     #[inline]
     pub fn is_set(self) -> bool {
         self.position != PushId(0)
@@ -488,7 +470,6 @@ impl Order {
 }
 
 impl Transient {
-    /// Appends the order to an encoded message.
     pub fn append_order(body: &mut Vec<u8>, Order { position, after }: Order) {
         body.extend_from_slice(&position.0.to_be_bytes());
         body.extend_from_slice(&after.0.to_be_bytes());

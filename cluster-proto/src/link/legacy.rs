@@ -1,9 +1,11 @@
 //! Translates frames for links below the newest level.
 //!
-//! The leader and the edge build the newest frames, and call [`ForLevel::for_level`] where a frame leaves. This module
-//! has every frame that only takes an older form, or that an older peer can do without. If the level changes more than
-//! that, such as whether a response is awaited, which stream is used or what counts as sent, the sender checks the level
-//! itself, and its frames pass unchanged.
+//! The leader and the edge always build the newest frames, and call [`ForLevel::for_level`] just before
+//! sending. This module covers the simple cases: a frame has an older form, or an older peer can do without
+//! it.
+//!
+//! Sometimes the level also decides whether a response is awaited, which stream is used, or what counts as
+//! sent. The sender then checks the level itself, and its frames pass through here unchanged.
 
 use super::{
     Deliver, EdgeControl, InboxReply, LeaderControl, OutboundStage, PublishOutcome, Published, RefuseReason,
@@ -19,7 +21,7 @@ pub trait ForLevel: Sized {
         if level == Level::NEWEST { Some(self) } else { self.for_older_level(level) }
     }
 
-    /// The part of [`Self::for_level`] that the newest level skips.
+    /// Implements [`Self::for_level`] for the levels below the newest.
     fn for_older_level(self, level: Level) -> Option<Self>;
 }
 
@@ -105,7 +107,7 @@ impl ForLevel for SessionReply {
                     service.take_if(|service| service.since() > level);
                 }
             }
-            // The leader disconnects such a client instead.
+            // An older edge cannot give a connection a number, so the leader disconnects the client instead.
             Registered(_) if !level.has(Feature::LiveRegistration) => return None,
             _ => {}
         }

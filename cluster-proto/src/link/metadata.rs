@@ -12,10 +12,10 @@ pub const LOOKUP_IDS_MAX: usize = 256;
 pub enum Lookup {
     /// The metadata of these pushes or waves.
     Metadata(Vec<PushId>),
-    /// Which of the pushes that each terminal shows are recalled.
+    /// Asks which of the pushes that each terminal displays are recalled.
     Shown(Vec<(TerminalNo, Vec<PushId>)>),
-    /// The recalls after this position. The leader responds once there is one. Without a position, it responds at once
-    /// with the current one.
+    /// Asks for the recalls after this position in the sequence of all recalls. The leader responds once
+    /// there is a new recall. For `None`, it responds at once with the current position.
     Recalls(Option<u64>),
     /// Compares what terminals report with their profiles, and commits what differs. An edge has one of these under way
     /// at a time, with at most [`LOOKUP_IDS_MAX`] reports.
@@ -50,17 +50,13 @@ pub enum LookupReply {
 /// What a terminal may learn about a push besides its message. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushMetadata {
-    /// The id of the whole push.
+    /// The push's id, never that of a wave.
     pub id: PushId,
     /// When the push was released.
     pub time_ms: u64,
-    /// When the push expires.
     pub expires_at_ms: u64,
-    /// Whether the push is urgent.
     pub urgent: bool,
-    /// The push's collapse key.
     pub collapse_key: Option<String>,
-    /// Whether the push is recalled.
     pub is_recalled: bool,
 }
 
@@ -79,11 +75,10 @@ impl PushMetadata {
     }
 }
 
-/// A recalled push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recall {
-    /// The id of the whole push, which terminals are told.
+    /// The push's id, which terminals see.
     pub id: PushId,
-    /// The id under which their sessions may have queued it.
+    /// The id under which sessions may have queued the push: that of its wave, if it has waves.
     pub wave: PushId,
 }

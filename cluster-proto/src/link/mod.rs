@@ -88,11 +88,8 @@ pub enum Lane {
 /// Identifies a command from an edge, so that it takes effect only once (I13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Origin {
-    /// The edge's node id.
     pub edge: NodeId,
-    /// The edge's incarnation.
     pub incarnation: Incarnation,
-    /// The lane that carried the command.
     pub lane: Lane,
     /// The sequence number. It counts from 1 without gaps, per incarnation and lane.
     pub seq: u64,

@@ -1,4 +1,5 @@
-//! The pulls and pages of many terminals in one frame each. Needs [`crate::Level::V0_3`].
+//! Batches the pulls of many terminals into one frame, and the pages of their owed pushes into another. Needs
+//! [`crate::Level::V0_3`].
 
 use serde::{Deserialize, Serialize};
 
@@ -11,9 +12,7 @@ pub const PAGES_MAX: usize = 256;
 /// One terminal's request for the next page of what it is owed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageRequest {
-    /// The terminal's number.
     pub no: TerminalNo,
-    /// The binding's epoch.
     pub epoch: Epoch,
     /// The page starts after these pushes.
     pub after: After,
@@ -21,10 +20,11 @@ pub struct PageRequest {
     pub max: u16,
 }
 
-/// Pages that name each push once for all terminals that are owed it in the same way.
+/// The pages of several terminals. A push that many of them are owed with the same flags is encoded only
+/// once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OwedMany {
-    /// Without their pushes.
+    /// The pages, each with an empty `pushes`.
     pages: Vec<Owed>,
     /// In the order of [`Owed::pushes`], each with the indexes of its pages.
     pushes: Vec<(OwedPush, Vec<u8>)>,
@@ -64,7 +64,7 @@ impl OwedMany {
         Some(pages)
     }
 
-    /// Counts each page, and each 16 KiB of messages, like a frame.
+    /// See [`super::Deliver::weight`]. Each page counts once, and so does every 16 KiB of messages.
     pub(super) fn weight(&self) -> usize {
         self.pages.len()
             + self.messages.iter().map(|(_, message)| message.size()).sum::<usize>() / (16 * 1024)

@@ -14,11 +14,9 @@ use crate::{
 pub struct SessionRequest {
     /// A number that the edge chooses, and that the reply echoes.
     pub request: u64,
-    /// The request itself.
     pub body: SessionRequestBody,
 }
 
-/// The content of a [`SessionRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SessionRequestBody {
     /// Binds a terminal that sent CONNECT to this edge.
@@ -63,7 +61,6 @@ pub enum SessionRequestBody {
 }
 
 impl SessionRequestBody {
-    /// Returns the [`Bind`], if this is a bind request.
     pub fn bind(&self) -> Option<&Bind> {
         match self {
             Self::Bind(bind) | Self::BindWithRules(bind, _) => Some(bind),
@@ -84,7 +81,6 @@ pub struct After {
 /// A request for a page of retained messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedAsk {
-    /// The subscriber's app.
     pub app: AppId,
     /// A valid filter that is not shared.
     pub filter: String,
@@ -107,12 +103,16 @@ pub struct RetainedRest {
 }
 
 impl RetainedRest {
-    /// Lists the `topics` that are exceptions to the position of a subscription, and must follow that position's entry.
-    /// Topics that the position has passed are still to be sent. Topics ahead of it are not, because their QoS 2
-    /// exchange has begun. Without a position, all count as passed. Level 9.
+    /// Creates an entry that lists exceptions to a subscription's position. It must follow the entry with
+    /// that position. Needs level 9.
     ///
-    /// No filter or topic contains U+0000. Here it ends `filter` and separates the topics in `after`, so the layout is
-    /// that of level 8, and an older edge ignores the entry like one of a removed subscription.
+    /// Normally, the topics up to the position's `after` are sent and the later ones are not. For `topics`,
+    /// the opposite holds: one up to the position must still be sent, and a later one must not, because its
+    /// QoS 2 exchange has begun. If there is no position, all of `topics` must still be sent.
+    ///
+    /// The entry has the same layout as a position. U+0000, which no filter or topic contains, is appended to
+    /// `filter` and separates the topics in `after`. An older edge finds no subscription with such a filter,
+    /// and ignores the entry.
     pub fn exceptions(filter: &str, upto: u64, topics: &[&str]) -> Self {
         Self { filter: format!("{filter}\0"), upto, after: Some(topics.join("\0")) }
     }
@@ -144,7 +144,8 @@ impl RetainedLeft {
         32 + self.rest.iter().map(RetainedRest::size).sum::<usize>()
     }
 
-    /// Reduces the entries to what a group at `level` records. Returns how many were cut off at its limit.
+    /// Removes the entries that a cluster at `level` cannot store. Returns how many were removed for
+    /// exceeding the size limit.
     pub fn fit(&mut self, level: Option<Level>) -> usize {
         if !level.is_some_and(|it| it.has(Feature::RetainedRedelivery)) {
             // Lower levels record only positions.
@@ -160,8 +161,8 @@ impl RetainedLeft {
     }
 }
 
-/// The new permission for a connection's will, after re-authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Updates whether a connection's will may be published, after re-authentication.
 pub struct WillRenewal {
     /// The terminal's number.
     pub no: TerminalNo,
@@ -184,7 +185,6 @@ impl WillRenewal {
 /// The parts of a CONNECT that the leader needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bind {
-    /// The terminal's app.
     pub app: AppId,
     /// The client id, or the id that the edge assigned.
     pub terminal: TerminalId,
@@ -196,8 +196,9 @@ pub struct Bind {
     pub clean_start: bool,
     /// The session expiry interval in seconds; 0 ends the session with the connection.
     pub session_expiry_s: u32,
-    /// Identifies the connection to the leader. It is unique within the edge's incarnation and grows with every bind.
-    /// So a repeated bind does not see its own session as present, and an older bind cannot take the session back.
+    /// Identifies the connection to the leader. It is unique within the edge's incarnation, and grows with
+    /// every bind. The leader thus recognises a resent bind, and does not report the session that this bind
+    /// created as present. It also keeps an older bind from taking the session from a newer one.
     #[serde(rename = "connection")]
     pub bind_no: u64,
     /// The leader waits until the edge's receipts up to this sequence number are applied, so that acknowledged pushes
@@ -216,12 +217,9 @@ pub enum WillFate {
     Discard,
 }
 
-/// Reports the end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unbind {
-    /// The terminal's app.
     pub app: AppId,
-    /// The terminal's id.
     pub terminal: TerminalId,
     /// The binding's epoch. A newer binding is not affected.
     pub epoch: Epoch,
@@ -230,11 +228,10 @@ pub struct Unbind {
     pub bind_no: u64,
     /// The session expiry interval in seconds, which an MQTT 5 DISCONNECT may have changed; 0 ends the session at once.
     pub session_expiry_s: u32,
-    /// What happens to the will, if there is one.
     pub will: WillFate,
-    /// All QoS 1 deliveries that the session has written and that are unacknowledged; they resume with the same packet
-    /// ids. `None` leaves the stored list unchanged, and is sent if the connection never had the session or has already
-    /// reported.
+    /// All QoS 1 deliveries that the session has written and that are unacknowledged; they resume with the
+    /// same packet ids. `None` leaves the stored list unchanged. The edge sends `None` if the connection
+    /// never used the session, or if it has already sent the list.
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }
 
@@ -243,7 +240,6 @@ pub struct Unbind {
 pub struct Subscribe {
     /// The sequence number in [`super::Lane::Session`].
     pub seq: u64,
-    /// The terminal's app.
     pub app: AppId,
     /// The terminal's id. A client without a number gets a temporary one.
     pub terminal: TerminalId,
@@ -256,14 +252,11 @@ pub struct Subscribe {
     pub subscriptions: Vec<Subscription>,
 }
 
-/// Subscriptions to remove from a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsubscribe {
     /// The sequence number in [`super::Lane::Session`].
     pub seq: u64,
-    /// The terminal's app.
     pub app: AppId,
-    /// The terminal's id.
     pub terminal: TerminalId,
     /// The binding's epoch.
     pub epoch: Epoch,
@@ -274,7 +267,6 @@ pub struct Unsubscribe {
     pub filters: Vec<String>,
 }
 
-/// One subscription of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// The filter, including `$share/NAME/` for a shared subscription.
@@ -301,13 +293,10 @@ pub struct SubscriptionOptions {
 /// The leader's reply to a [`SessionRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SessionReply {
-    /// The number of the request.
     pub request: u64,
-    /// The reply itself.
     pub body: SessionReplyBody,
 }
 
-/// The content of a [`SessionReply`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SessionReplyBody {
     /// The terminal is bound to this edge.
@@ -342,8 +331,9 @@ pub enum SessionReplyBody {
     Rebound(Bound, Leftovers),
     /// The reply to [`SessionRequestBody::Inbox`].
     Inbox(Box<InboxReply>),
-    /// A connection without a number was registered. This answers no request, and travels here so that it follows the
-    /// connection's `Bound`. Needs [`crate::Level::V0_4`].
+    /// The terminal of a connection without a number has been registered. This is not the reply to any
+    /// request; it uses this stream so that it follows the connection's `Bound`. Needs
+    /// [`crate::Level::V0_4`].
     Registered(Box<Registered>),
     /// The leader has applied every [`SessionRequestBody::Filters`] that preceded the request.
     FiltersConfirmed,
@@ -352,15 +342,14 @@ pub enum SessionReplyBody {
 /// The number of a terminal that was registered while it was connected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registered {
-    /// The terminal's app.
     pub app: AppId,
-    /// The terminal's id.
     pub terminal: TerminalId,
     /// The binding of the connection.
     pub epoch: Epoch,
     /// The terminal's number.
     pub no: TerminalNo,
-    /// Whether the id now has an owner, so that the edge must close an anonymous connection instead.
+    /// Whether the id now requires a credential. If the connection is anonymous, the edge must then close it
+    /// instead of giving it the number.
     pub refuses_anonymous: bool,
 }
 
@@ -378,7 +367,7 @@ pub struct Leftovers {
 pub struct Bound {
     /// The terminal's number, if it has one. If so, the edge pulls after sending CONNACK.
     pub no: Option<TerminalNo>,
-    /// The binding's epoch, which fences older bindings.
+    /// The binding's epoch, which is higher than those of the terminal's earlier bindings.
     pub epoch: Epoch,
     /// The Session Present flag for CONNACK ([MQTT-3.2.2-2]).
     pub session_present: bool,
@@ -386,7 +375,6 @@ pub struct Bound {
     pub session: Option<SessionId>,
     /// The granted session expiry interval in seconds, which is at most the requested one.
     pub session_expiry_s: u32,
-    /// The session's subscriptions.
     pub subscriptions: Vec<Subscription>,
     /// The unfinished deliveries, in the order in which they were first sent.
     pub outbound: Vec<Outbound>,
@@ -401,9 +389,8 @@ pub struct Outbound {
     pub packet_id: u16,
     /// The push or retained message being delivered.
     pub push: PushId,
-    /// The terminal or share that receipts name.
+    /// The number to put in the receipt: the terminal's, or its share's.
     pub target: TerminalNo,
-    /// How far the exchange has progressed.
     pub stage: OutboundStage,
     /// The expiry, as in [`super::PushDelivery::expires_at_ms`]; `None` for no expiry. A `Begun` delivery continues
     /// even after it expires ([MQTT-4.3.3-7]).
@@ -435,12 +422,10 @@ impl OutboundStage {
     }
 }
 
-/// A retained message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RetainedMessage {
     /// The message's id, from [`PushId::retained`].
     pub id: PushId,
-    /// The message as published.
     pub message: Message,
     /// The expiry, as in [`super::PushDelivery::expires_at_ms`]; `None` for no expiry.
     pub expires_at_ms: Option<LeaderMs>,

@@ -2,7 +2,8 @@
 //! channels, which saves encoding, encryption and system calls
 //! (`docs/internals/decisions/0010-link-within-a-process.md`).
 //!
-//! The edge's threads hold the control role's tables through this link, so they must stop first.
+//! Through this link, the edge's threads hold references to the control role's tables. So the edge must stop
+//! before the control role does.
 
 use std::future::ready;
 

@@ -46,7 +46,6 @@ use crate::{
 const FAREWELL: Duration = Duration::from_secs(2);
 const CHECK_WELCOME_EVERY: Duration = Duration::from_secs(1);
 
-/// The link of one edge.
 struct Link {
     /// An id that is unique within this process.
     id: LinkId,
@@ -208,8 +207,9 @@ fn not_welcome(
         && let Some(why) = exclusion(handle.group(), peer, level)
     {
         let reason = format!("edge {} {why}", hello.edge);
-        // Ending the recorded incarnation makes the edge disconnect its terminals. Its next incarnation is never
-        // recorded, so it gets a plain refusal, after which the edge pauses before it retries.
+        // If the tables know this incarnation, end it, so that the edge disconnects its terminals. The edge's
+        // next incarnation is never recorded, and so gets a plain refusal, after which the edge pauses before
+        // it retries.
         let incarnation_over = handle.group().tables().last_life(hello.edge) == Some(hello.incarnation);
         return Some(LeaderControl::Refused { reason, incarnation_over });
     }
@@ -221,8 +221,9 @@ fn not_welcome(
     Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
 }
 
-/// Runs until the edge must no longer be served, and returns the reason as an error: `exclusion` gives one, or the
-/// cluster from which this one was restored or recovered is found to be still running and the edge may belong to it.
+/// Waits until the edge must no longer be served, and returns the reason as an error. Either [`exclusion`]
+/// gives a reason, or the edge may belong to a cluster that is still running, and from which this one was
+/// restored or recovered.
 async fn until_unwelcome(group: &ControlGroup, peer: &Identity, level: Level, hello: &Hello) -> Result<()> {
     while !(group.displaces_old_voter() && may_be_of_old_cluster(group, hello)) {
         if let Some(why) = exclusion(group, peer, level) {
@@ -241,14 +242,16 @@ fn exclusion(group: &ControlGroup, peer: &Identity, level: Level) -> Option<&'st
     if !level.has(Feature::Templates) && group.tables().has_templates() {
         return Some("would deliver the cluster's templates unfilled: upgrade it to 0.4.0");
     }
-    // An older edge neither learns the requirement nor reports its own configuration.
+    // An older edge is not sent the cluster's settings, and does not report whether its own configuration
+    // requires certificates.
     (!level.has(Feature::SharedSettings) && group.tables().shared_settings().enforces_certificates()).then_some(
         "is too old to require client certificates as `carillon cluster settings` has ordered: upgrade it to 0.4.0",
     )
 }
 
-/// Whether the certificate belongs to a removed node that no operator has added again. Only a cluster that has had a
-/// join token records removals, and a shared certificate names no node.
+/// Returns whether the certificate belongs to a removed node that no operator has added again. This is always
+/// `false` for a certificate that several nodes share, and in a cluster that never had a join token, which
+/// records no removals.
 fn is_removed(group: &ControlGroup, peer: &Identity) -> bool {
     group.tables().enrolment(peer.node) == Some(Enrolment::Removed)
         && !group.members().iter().any(|member| member.id == peer.node)
@@ -263,7 +266,7 @@ fn may_be_of_old_cluster(group: &ControlGroup, hello: &Hello) -> bool {
         return false;
     };
     let own = group.own();
-    // This node's address in the membership may be that of the old voter.
+    // Use this node's own address, because the membership may still have that of the old cluster's voter.
     let others = group.members().into_iter().filter(|member| member.id != own.0);
     let mut members = others.map(|member| (member.id, member.addresses)).chain([own.clone()]);
     !state.old.distrusts(&group.authorities())

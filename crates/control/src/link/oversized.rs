@@ -1,5 +1,5 @@
-//! Withholds a message from an edge below level 9 if its frame might exceed what that edge can read. The edge would
-//! close the link, and be sent the same frame on the next link.
+//! Withholds large messages from an edge below level 9, which has a lower limit on the size of frames. An
+//! oversized frame would make the edge close the link, and the next link would carry the same frame.
 //!
 //! Such an edge treats a withheld push as purged and reports nothing, so the push stays pending for its terminals.
 
@@ -13,7 +13,7 @@ use cluster_proto::{
 
 /// The largest payload for an older edge. The rest of its frame is left to the sets of terminals.
 const OLD_PAYLOAD_LEN_MAX: usize = FRAME_LEN_MAX / 2;
-// An older edge receives whatever an older edge can publish.
+// Any message that an older edge accepts from a terminal must also be deliverable to an older edge.
 const _: () = assert!(2 * MQTT_PACKET_LEN_DEFAULT <= OLD_PAYLOAD_LEN_MAX);
 
 /// Filters the frames that are sent on one link. Each method removes from a frame what the edge cannot read, or returns
@@ -33,7 +33,8 @@ impl Screen {
     pub(super) fn deliver(&self, mut frame: Deliver) -> Option<Deliver> {
         match &mut frame {
             Deliver::Push(delivery) | Deliver::Timed(delivery, _) => {
-                // A best-effort subscriber cannot wait for a message that never comes.
+                // If the message is removed, exclude best-effort subscribers, which would wait for it in
+                // vain.
                 delivery.best_effort &= !self.remove(&mut delivery.message);
             }
             Deliver::Transient(_, transient) if !self.admits(transient.body.len()) => return None,
@@ -58,7 +59,7 @@ impl Screen {
         Some(payload)
     }
 
-    /// Returns whether the message was removed.
+    /// Removes the message if it is too large for the edge, and returns whether it did.
     fn remove(&self, message: &mut Option<Message>) -> bool {
         message.take_if(|message| !self.admits(message.payload.len())).is_some()
     }

@@ -39,7 +39,8 @@ pub(super) async fn relay(
         {
             batch.push(with_order(next, level)?);
         }
-        // An edge forwards only after its welcome, so the link's leader has set its routes by now.
+        // The routes can be read only now: the leader sets them before it sends `Welcome`, and an edge
+        // forwards no message before that.
         let relay = relay.get_or_insert_with(|| {
             LinkRelay::new(actor.relays.routes(), handle.group().tables(), edge, link)
         });

@@ -75,7 +75,8 @@ async fn sort(
             }
             continue;
         };
-        // The edge never has more unanswered inbox requests than this, so one of the tasks has replied already.
+        // This wait is short. An edge has at most `INBOX_REQUESTS_MAX` requests outstanding, so one of the
+        // tasks must already have replied.
         if serving.len() >= INBOX_REQUESTS_MAX {
             serving.join_next().await.transpose()?;
         }

@@ -13,7 +13,7 @@ use crate::messages::{ConnId, FeedReport};
 #[derive(Clone, Debug)]
 pub(crate) struct Binding {
     pub(crate) conn: ConnId,
-    /// `Bind::bind_no`.
+    /// See [`cluster_proto::link::Bind::bind_no`].
     pub(crate) bind_no: u64,
     pub(crate) no: Option<TerminalNo>,
     pub(crate) epoch: Epoch,
@@ -22,7 +22,7 @@ pub(crate) struct Binding {
 }
 
 impl Binding {
-    /// Returns this binding as Resume reports it.
+    /// Returns this binding's entry for a resume.
     pub(crate) fn report(&self, app: AppId, terminal: TerminalId, feed: FeedReport) -> BindingReport {
         let Self { no, epoch, credential_issued_at, .. } = *self;
         BindingReport { app, terminal, no, epoch, after: feed.after, live: feed.live, credential_issued_at }
@@ -59,7 +59,6 @@ impl Bindings {
         self.by_terminal.len()
     }
 
-    /// Returns the number of an app's terminals that are bound to this edge.
     pub(crate) fn len_of(&self, app: AppId) -> usize {
         self.by_app.get(&app).copied().unwrap_or(0)
     }
@@ -119,7 +118,6 @@ impl Bindings {
         }
     }
 
-    /// Records the issue time of the connection's new credential.
     pub(crate) fn reauthenticate(&mut self, app: AppId, terminal: &TerminalId, conn: ConnId, issued_at: u64) {
         let binding = self.by_terminal.get_mut(&(app, terminal.clone()));
         if let Some(binding) = binding.filter(|binding| binding.conn == conn) {
@@ -162,7 +160,6 @@ impl Bindings {
         parts
     }
 
-    /// Asserts that the counts by app are right, and that both indexes of the numbers agree.
     pub(super) fn check_invariants(&self) {
         let mut by_app = foldhash::HashMap::<AppId, usize>::default();
         for (app, _) in self.by_terminal.keys() {

@@ -41,9 +41,11 @@ pub(super) struct Binds {
     requests: foldhash::HashMap<ConnId, u64>,
     /// The number of pending Binds of each terminal.
     counts: HashMap<(AppId, TerminalId), u32>,
-    /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
+    /// The last `Bind::bind_no`. The hub assigns these numbers for all shards, because the leader compares
+    /// them to decide which of a terminal's connections is the newer.
     last_no: u64,
-    /// The highest `bind_no` that may have been sent on an earlier link, so that its Bound may have been lost.
+    /// The Binds up to this `bind_no` may have been sent on an earlier link, where their Bound may have been
+    /// lost.
     repeated_upto: u64,
     /// The sequence number that covers the receipts of all connections that have ended.
     ended_receipts: u64,
@@ -51,7 +53,8 @@ pub(super) struct Binds {
     unbinding: foldhash::HashMap<ConnId, Epoch>,
     /// The epoch of the last Bound. Bounds arrive in the order of their epochs.
     last_epoch: Epoch,
-    /// The takeovers that have overtaken the Bound of their binding, and wait for it.
+    /// The leader's takeover orders that arrived before the Bound of the binding that they end. Each is
+    /// carried out once that Bound has arrived.
     early_takeovers: BTreeMap<Epoch, (AppId, TerminalId)>,
 }
 
@@ -63,11 +66,13 @@ pub(super) struct PendingBind {
     app: AppId,
     terminal: TerminalId,
     credential_issued_at: u64,
+    /// The client's address and MQTT protocol level.
     came: (SocketAddr, u8),
     /// Whether the connection has ended, so that the binding must be released.
     is_over: bool,
-    /// The highest epoch of this terminal that the leader has ended while the `Bind` was pending. That notice can
-    /// overtake `Bound` on another stream, so a `Bound` with this epoch or a lower one refuses the connection.
+    /// The highest epoch of this terminal that the leader has ordered to end while the `Bind` was pending.
+    /// Such an order travels on another stream, and can overtake `Bound`. If the `Bound` has this epoch or a
+    /// lower one, the hub refuses the connection.
     ended_upto: Option<Epoch>,
     /// See [`BoundPart::follows`].
     follows: bool,
@@ -78,7 +83,7 @@ impl Binds {
         self.pending.len() + self.unbinding.len()
     }
 
-    /// Returns the Bind that this request was for, if any.
+    /// Removes and returns the pending Bind with this request number, if any.
     pub(super) fn take(&mut self, request: u64) -> Option<PendingBind> {
         let bind = self.pending.remove(&request)?;
         if let Entry::Occupied(mut count) = self.counts.entry((bind.app, bind.terminal.clone())) {
@@ -107,8 +112,9 @@ impl Binds {
         }
     }
 
-    /// Returns whether a takeover must wait for the Bound of its binding, so that the connection is accepted first.
-    /// A second order means that the leader has stopped waiting.
+    /// Postpones a takeover order that has arrived before the Bound of the binding that it ends, and returns
+    /// whether it did. The connection is then accepted before it is closed. A repeated order is not
+    /// postponed, because it means that the leader has stopped waiting.
     fn delays_takeover(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) -> bool {
         let awaits_bound = |bind: &PendingBind| {
             bind.bind_no > self.repeated_upto && bind.app == app && bind.terminal == *terminal
@@ -122,7 +128,6 @@ impl Binds {
         is_early
     }
 
-    /// Asserts that the counts of pending Binds are right.
     pub(super) fn check_invariants(&self) {
         let mut counts = HashMap::<(AppId, TerminalId), u32>::new();
         for bind in self.pending.values() {
@@ -131,7 +136,8 @@ impl Binds {
         assert_eq!(self.counts, counts, "the counts of pending Binds");
     }
 
-    /// Prepares for a new link. Drops the Binds of ended connections, because the link reports their end instead.
+    /// Prepares for a new link. Drops the Binds of ended connections, because the link sends an Unbind in
+    /// place of each.
     pub(super) fn link_changed(&mut self) {
         self.repeated_upto = self.last_no;
         self.early_takeovers.clear();
@@ -142,7 +148,6 @@ impl Binds {
     }
 }
 
-/// The parts of the hub's state that binding and unbinding need.
 pub(super) struct Binder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -166,7 +171,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Sends the end of a connection, and the next Bind, if they waited for the commit of this event or `Mark`.
+    /// Handles the commit of a disconnect event or `Mark`. Reports the connection's end to the leader, and
+    /// sends the terminal's next Bind if it was waiting.
     pub(super) fn event_committed(&mut self, seq: u64) {
         let Some((close_frames, next)) = self.events.committed(seq) else { return };
         self.send_close_frames(Some(close_frames));
@@ -185,7 +191,7 @@ impl Binder<'_> {
         self.cx.respond(conn, ToShard::Bound(conn, Err(reason)));
     }
 
-    /// `follows`: see [`BoundPart::follows`].
+    /// Sends a Bind to the leader, or refuses the connection. For `follows`, see [`BoundPart::follows`].
     fn bind(&mut self, ask: BindAsk, follows: bool) {
         let BindAsk { conn, app, terminal, credential_issued_at, came, .. } = ask;
         if !self.has_place(app, &terminal) {
@@ -229,8 +235,11 @@ impl Binder<'_> {
         self.binds.insert(request, pending);
     }
 
-    /// Returns a sequence number that covers the terminal's receipts on this edge. If every Bind waited for all
-    /// receipts, thousands of reconnecting terminals would fragment the receipts into small log entries.
+    /// Returns the batch of receipts whose commit the terminal's Bind must wait for.
+    ///
+    /// A terminal that is not connected here waits only for the receipts of ended connections. Waiting forces
+    /// a batch to be sent early, so if every Bind waited for all receipts, a mass reconnect would produce
+    /// thousands of small log entries.
     fn awaited_receipts(&self, app: AppId, terminal: &TerminalId) -> u64 {
         match self.bindings.get(app, terminal) {
             Some(_) => self.link.machine.receipts_seq(),
@@ -275,7 +284,8 @@ impl Binder<'_> {
         if bind.is_over {
             self.release_unused_binding(bind, &bound);
         } else if Some(bound.epoch) <= bind.ended_upto {
-            // The terminal was kicked or has connected elsewhere, but this connection may still hold its session.
+            // The terminal was kicked or has connected elsewhere. Send Unbind all the same, because the
+            // session may still be attached to this connection.
             self.release_unused_binding(bind, &bound);
             self.refuse(conn, RefuseReason::Stale);
         } else if !self.has_place(bind.app, &bind.terminal) {
@@ -291,7 +301,7 @@ impl Binder<'_> {
         let arrival =
             Arrival { address: came.0, protocol_level: came.1, session_present: bound.session_present };
         self.events.connected(self.link, conn, (app, &terminal), bound.epoch, arrival);
-        // The leader has ordered an older connection on this edge to close, and has stopped waiting for it.
+        // If an older connection is still bound here, the leader has given up waiting for it to close.
         if let Some(old) = self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound) {
             self.close(old.conn, UnbindReason::TakenOver);
         }
@@ -319,7 +329,7 @@ impl Binder<'_> {
         };
         let shared = (bound.no != Some(target)).then_some(Shared::new(target, granted));
         let expires_at_ms = expires_at_ms.map(|expires| self.link.machine.leader_clock().edge_ms(expires));
-        // A delivery that was begun keeps its position, even if the push is urgent.
+        // The head is never marked urgent, so that resumed deliveries keep their original order.
         let head = PushHead::new(push, expires_at_ms.unwrap_or(EdgeMs::NEVER));
         Queued { dup: true, shared, marked: marked.contains(&push), ..Queued::new(head, message) }
     }
@@ -390,7 +400,7 @@ impl Binder<'_> {
         self.cx.respond(conn, ToShard::Close(conn, CloseCause::Unbound(reason)));
     }
 
-    /// Handles the leader's order to end a binding, which is answered with Unbound.
+    /// Handles the leader's order to end a binding. The leader expects Unbound in response.
     pub(super) fn unbind(
         &mut self,
         (app, terminal): (AppId, &TerminalId),
@@ -408,7 +418,7 @@ impl Binder<'_> {
             }
             self.binds.end_pending((app, terminal), epoch);
         }
-        // The unacknowledged deliveries were reported in the connection's own Unbind.
+        // The connection has already ended. Its own Unbind reports the unacknowledged deliveries.
         if !self.ends.ask(epoch) {
             self.link.machine.unbound(epoch, None);
         }
@@ -431,7 +441,9 @@ impl Binder<'_> {
             self.ends.note_overtaken(binding.report(app, terminal.clone(), FeedReport::default()));
         }
         let asked = self.binds.unbinding.remove(&conn);
-        // Only the Unbind reports that the will is discarded, so the next connection must wait for it.
+        // Unbound lets the leader bind the terminal's next connection. It may be sent at once only if the
+        // leader's order closed this connection and the will stands. Otherwise the leader must first apply
+        // the Unbind, which may discard the will.
         let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
         let close_frames = CloseFrames {
@@ -454,8 +466,11 @@ impl Binder<'_> {
     }
 }
 
-/// Returns the QoS 1 deliveries that an unused binding has resumed, if any is of a retained message. Without that
-/// report, the message counts as possibly acknowledged, and is not resent once it is replaced.
+/// Returns the QoS 1 deliveries to report as still unacknowledged for a binding that no connection used.
+/// Returns `None` unless one of them is a retained message.
+///
+/// Without this report, the leader assumes that the terminal may have acknowledged the retained message. It
+/// would then not resend that message if a newer one has replaced it.
 fn still_unacknowledged(outbound: &[Outbound]) -> Option<Vec<Unacknowledged>> {
     let sent = outbound.iter().filter(|it| it.stage == OutboundStage::Sent);
     let report = |it: &Outbound| Unacknowledged { packet_id: it.packet_id, push: it.push, target: it.target };

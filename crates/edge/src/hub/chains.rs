@@ -1,4 +1,5 @@
-//! Finds the [`Predecessor`] of each QoS 1 or 2 message of an MQTT 3 connection.
+//! Finds the [`Predecessor`] of each QoS 1 or 2 message of an MQTT 3 connection. Such messages are *chained*:
+//! once one is refused, all later ones of the connection are refused too, which keeps their order.
 
 use cluster_proto::link::{Predecessor, PublishBody, PublishResult};
 use fabric_core::link::Unanswered;
@@ -37,7 +38,8 @@ impl Chains {
         Some(Predecessor { distance: u32::try_from(seq - last.seq).unwrap_or(u32::MAX), index: last.index })
     }
 
-    /// Like [`Self::add`], for the `chained` messages of a bundle. The result omits trailing `None`s.
+    /// Calls [`Self::add`] for each message of a bundle whose bit is set in `chained`. Returns the
+    /// predecessors by index, without trailing `None`s.
     pub(super) fn add_bundle<T>(
         &mut self,
         unanswered: &mut Unanswered<T>,
@@ -56,12 +58,12 @@ impl Chains {
         predecessors
     }
 
-    /// Records that the lane had no room for a chained message.
+    /// Records that the edge itself refused a message of `conn`, because the publish lane was full.
     pub(super) fn refuse(&mut self, conn: ConnId) {
         *self.entry(conn) = Some(Last { serial: conn.serial, seq: 0, index: 0, is_refused: true });
     }
 
-    /// Records the response to a message, which need not be chained.
+    /// Records a refusal by the leader. May be called for any connection's message, with any result.
     #[inline]
     pub(super) fn answered(&mut self, conn: ConnId, result: PublishResult) {
         if result.is_err()
@@ -85,14 +87,14 @@ impl Chains {
     }
 }
 
-/// Returns the indexes and connections of a bundle's `chained` messages.
+/// Returns the index and connection of each message of a bundle whose bit is set in `chained`.
 pub(super) fn among(requesters: &[Requester], chained: u64) -> impl Iterator<Item = (u8, ConnId)> {
     (0..u64::BITS as u8)
         .zip(requesters.iter().map(|requester| requester.0))
         .filter(move |(index, _)| chained >> *index & 1 == 1)
 }
 
-/// Adds its predecessor to a message outside a bundle.
+/// Adds `predecessor` to the body of a single, unbundled message.
 pub(super) fn behind(body: PublishBody, predecessor: Option<Predecessor>) -> PublishBody {
     let Some(predecessor) = predecessor else { return body };
     let (message, ttl_ms, exchange, previous) = match body {

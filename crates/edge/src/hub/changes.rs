@@ -25,7 +25,6 @@ pub(super) struct PendingChange {
     pub(super) terminal: TerminalId,
 }
 
-/// The parts of the hub's state that a subscription change needs.
 pub(super) struct Changer<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -64,7 +63,8 @@ impl Changer<'_> {
         }
     }
 
-    /// Handles the response to a request, if that was a subscription change. `after`: see [`Changed::after`].
+    /// Handles the response to `request`, if it was a subscription change. For `after`, see
+    /// [`Changed::after`].
     pub(super) fn answered(&mut self, request: u64, answer: &SessionAnswer, after: PushId) {
         let Some(change) = self.changes.remove(&request) else { return };
         let result = match *answer {

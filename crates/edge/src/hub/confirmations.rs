@@ -42,12 +42,13 @@ impl Confirmations {
         }
     }
 
-    /// Handles the response to a request, if that was a confirmation.
+    /// Handles the response to `request`, if it was a `ConfirmFilters`.
     pub(super) fn answered(&mut self, cx: &mut Context, request: u64) {
         respond(cx, self.sent.remove(&request).unwrap_or_default());
     }
 
-    /// Confirms all sent requests: subscriptions within an edge need no leader, and the next Resume has all filters.
+    /// Lets all sessions whose request was sent go on to SUBACK. Delivery within this edge needs no leader,
+    /// and the next resume reports all filters.
     pub(super) fn link_lost(&mut self, cx: &mut Context) {
         std::mem::take(&mut self.sent).into_values().for_each(|waiters| respond(cx, waiters));
     }

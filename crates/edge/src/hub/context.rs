@@ -20,7 +20,7 @@ pub(super) struct Context {
     pub(super) now_ms: EdgeMs,
     pub(super) shared: Arc<EdgeShared>,
     pub(super) limits: Arc<Limits>,
-    /// The level that the node reports.
+    /// The cluster's level as last learned from a leader, shared with the rest of the node.
     pub(super) level: ToldLevel,
     pub(super) ports: Ports,
     pub(super) delays: Delays,

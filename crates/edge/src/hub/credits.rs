@@ -1,4 +1,5 @@
-//! Passes the receipts of shares to the outbox, and returns credit for them to the leader once per turn of the hub.
+//! Passes the receipts of shares to the outbox. Once per turn, also sends the leader a [`Credit`] for the
+//! acknowledged pushes, so that it can give the members more before the receipts are committed.
 
 use cluster_proto::{Feature, link::Credit};
 

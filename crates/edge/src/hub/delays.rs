@@ -1,7 +1,8 @@
 //! Slows down terminals that publish to a full backlog, by holding back the responses to their messages.
 //!
-//! A session stops reading once it has Receive Maximum unanswered messages, but still answers PINGREQ. That limit also
-//! bounds the held responses. The messages are already committed or refused, so ending a delay early is always safe.
+//! A session stops reading once Receive Maximum of its messages wait for responses, but it still responds to
+//! PINGREQ. That limit also bounds the responses held here. Ending a delay early is always safe, because the
+//! messages are already committed or refused.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,6 @@ impl Delays {
         self.held.len()
     }
 
-    /// Asserts that every delay has exactly one end.
     pub(super) fn check_invariants(&self) {
         assert_eq!(self.ends.len(), self.held.len(), "the count of delays");
         for (conn, held) in &self.held {
@@ -67,7 +67,8 @@ impl Delays {
         }
     }
 
-    /// Releases a connection's responses. Call this before closing it, or the terminal would resend stored messages.
+    /// Releases a connection's responses. Call this before closing the connection, or the terminal would get
+    /// no acknowledgement for committed messages and send them again.
     pub(super) fn end(&mut self, ports: &mut Ports, conn: ConnId) {
         let Some(DelayedResults { end, answers }) = self.held.remove(&conn) else { return };
         self.ends.remove(&end);

@@ -22,7 +22,6 @@ use crate::{
 /// See [`cluster_proto::link::Deliver::Metadata`].
 type Metadata = [(PushId, PushMetadata)];
 
-/// The parts of the hub's state that a delivery needs.
 pub(super) struct Deliverer<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -38,7 +37,8 @@ impl Deliverer<'_> {
         let stamp = timing.map(|timing| Stamp::new(clock.edge_ms(timing.accepted_at_ms), timing.trace));
         let PushDelivery { targets, targets_marked, best_effort, message, .. } = delivery;
         let message = message.or_else(|| Some(self.payloads.cache.get(head.id())?.message().clone()));
-        // A push to one terminal is needed again only after a reconnect, and would evict payloads that many need.
+        // Do not cache a push to one terminal. It is needed again only after a reconnect, and would evict
+        // payloads that many terminals need.
         let message = message.map(|message| match targets.len() {
             1 => Outgoing::stamped(message, stamp.clone()),
             _ => self.payloads.keep(head.id(), message, stamp.clone()),
@@ -46,7 +46,8 @@ impl Deliverer<'_> {
         let muted = self.mutes.take(head.id());
         let other_audience = self.mutes.take_other_audience(head.id());
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
-        // A large message follows its push as if it were fetched, so that a session holds it only when it is next.
+        // A large message is sent to the shard separately, like a fetched one. A session then keeps it in
+        // memory only if it is the next to be written.
         let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
         for (shard, targets) in (0u16..).zip(self.bindings.split(&targets)) {
             let may_match = || self.cx.shared.interest(shard).may_match(places.as_ref());
@@ -148,8 +149,9 @@ impl Deliverer<'_> {
         self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Rewind(part)));
     }
 
-    /// There is no response for a terminal that has left, because it may have received the push. The leader settles the
-    /// push when it learns that the connection has ended.
+    /// Passes a withdrawal to the shards of `targets`. A terminal that has disconnected gets no receipt,
+    /// because the edge no longer knows whether the push was written. The leader settles the push when it
+    /// learns that the connection has ended.
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         let link = self.link.no();
         self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Withdraw(push, part)));
@@ -198,7 +200,7 @@ impl Deliverer<'_> {
         }
     }
 
-    /// Like [`Self::withdraw`].
+    /// Like [`Self::withdraw`], for a push that a member holds for its share.
     pub(super) fn withdraw_shared(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
         if let Some(shard) = self.bindings.shard_of(held.member) {
             self.send(shard, ShardDelivery::WithdrawShared(held, assignment));

@@ -1,11 +1,12 @@
-//! Tracks the closing of all connections of a link, and decides when an edge that shuts down may exit.
+//! Tracks the closing of all terminals' connections, and decides when an edge that shuts down may exit.
 
 use cluster_proto::EdgeMs;
 use fabric_core::link::EdgeLink;
 
 /// An edge that shuts down waits this long after its leader's last response, which is enough for an election.
 const NEXT_LEADER_WAIT_MS: u64 = 5_000;
-/// The longest wait for the leader to read the exit announcement. If it misses that, it waits for the lease to end.
+/// The longest wait for the leader to read the exit announcement. A leader that misses the announcement
+/// declares the edge dead only after the lease has ended.
 const ANNOUNCEMENT_WAIT_MS: u64 = 500;
 
 /// The state of a link while the shards close all its connections.
@@ -24,8 +25,10 @@ impl Ending {
         Self { awaited: shards, is_stopping, announced_ms: None }
     }
 
-    /// Called in every turn. Announces the exit to the leader, but only once everything is committed: from then on the
-    /// leader treats a closed link as the edge's end, and publishes the wills that it still holds.
+    /// Announces the exit to the leader once all commands are committed. Called in every turn.
+    ///
+    /// After the announcement, the leader treats a closed link as the edge's end and publishes the remaining
+    /// wills. An earlier announcement could thus publish a will that an uncommitted DISCONNECT discards.
     pub(super) fn advance(&mut self, now_ms: EdgeMs, link: &mut EdgeLink) {
         if !self.is_last_step() {
             return;

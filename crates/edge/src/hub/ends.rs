@@ -1,6 +1,7 @@
 //! Reports the end of a binding to the leader, and tracks it until the leader has responded.
 //!
-//! The end must reach the leader in order. This module, [`super::binds`] and [`super::events`] ensure that:
+//! The report must not overtake the connection's earlier commands. This module, [`super::binds`] and
+//! [`super::events`] apply these rules:
 //!
 //! - If a connection ends while its messages are uncommitted, the edge sends `Mark`, and sends `Unbind` or `Unbound`
 //!   only after the response.
@@ -8,8 +9,8 @@
 //!   decides what happens to the will and the session. The two frames travel on different streams.
 //! - If a connection ends while another connection of the terminal waits for its Bind, Resume still reports the old
 //!   binding. The leader then takes it over, and so waits for its `Unbind`.
-//! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained`, `Filters`
-//!   and `Login`.
+//! - An `Unbind` or `Unsubscribe` waits for the commit of the earlier receipts. Later requests wait behind
+//!   it, except those that a new link does not resend, such as `Pull`.
 
 use std::collections::BTreeMap;
 
@@ -36,9 +37,11 @@ pub(super) struct CloseFrames {
 #[derive(Debug, Default)]
 pub(super) struct Ends {
     requests: foldhash::HashMap<u64, Epoch>,
-    /// For each binding, whether the leader waits for Unbound.
+    /// For each ended binding, whether the leader has asked for an Unbound. It is sent after the response to
+    /// the Unbind.
     asked: foldhash::HashMap<Epoch, bool>,
-    /// The bindings whose Unbind is behind the Bind of the terminal's next connection.
+    /// The bindings that ended after the terminal's next connection had queued its Bind. A resume still
+    /// reports them.
     overtaken: BTreeMap<Epoch, BindingReport>,
 }
 
@@ -47,7 +50,8 @@ impl Ends {
         self.asked.len() + self.overtaken.len()
     }
 
-    /// Records that the Unbind of this binding will follow.
+    /// Records that an Unbind for this binding is or will be sent, so that any Unbound waits for its
+    /// response.
     pub(super) fn announce(&mut self, epoch: Epoch) {
         self.asked.entry(epoch).or_insert(false);
     }
@@ -60,7 +64,8 @@ impl Ends {
         self.overtaken.values()
     }
 
-    /// Records that the leader waits for Unbound. Returns `false` if no Unbind has to come first.
+    /// Schedules an Unbound to follow the response to the binding's Unbind. Returns `false` if no Unbind is
+    /// outstanding; the caller must then send the Unbound itself.
     pub(super) fn ask(&mut self, epoch: Epoch) -> bool {
         self.asked.get_mut(&epoch).map(|asked| *asked = true).is_some()
     }
@@ -90,7 +95,7 @@ impl Ends {
         }
     }
 
-    /// Handles the response to a request, if that was an Unbind.
+    /// Handles the response to `request`, if it was an Unbind.
     pub(super) fn answered(&mut self, link: &mut EdgeLink, request: u64) {
         let Some(epoch) = self.requests.remove(&request) else { return };
         self.overtaken.remove(&epoch);

@@ -38,9 +38,7 @@ pub(crate) enum Event {
 
 /// The queues from which the hub takes further input during a turn. No method blocks.
 pub(crate) trait Queues {
-    /// Returns the next batch from any shard.
     fn shards(&mut self) -> Option<Vec<ToHub>>;
-    /// Returns the next frame of the control stream.
     fn control(&mut self) -> Option<FromLeader>;
     /// Returns the next frame of the streams other than control and deliveries.
     fn frame(&mut self) -> Option<FromLeader>;
@@ -87,7 +85,7 @@ pub enum Action {
     RunBridges(Vec<(Placed, BridgeSetup)>),
     /// Stop all bridges, but keep their sessions.
     StopBridges,
-    /// Pass the states and counters of the bridges to the hub.
+    /// Call [`super::Hub::report_bridges`] with the current counters and states of the bridges.
     ReportBridges,
     /// The edge has redirected its terminals, and may close the remaining connections at once.
     Left,

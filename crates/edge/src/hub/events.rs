@@ -1,9 +1,11 @@
 //! Sends connects and disconnects as events, for apps that have enabled them. They share the publish lane with the
 //! messages of terminals, and none is dropped.
 //!
-//! The leader learns that such a connection has ended only when its disconnect event is committed. So the terminal's
-//! next connection, on any edge, is ordered after everything that this connection sent. The end of a connection with
-//! uncommitted messages waits in the same way, for a `Mark` in the lane.
+//! The hub sends a connection's Unbind only after its disconnect event is committed. So the terminal's next
+//! connection, on any edge, is ordered after everything that this connection sent.
+//!
+//! A connection that ends with uncommitted messages needs the same order, even without events. The hub then
+//! sends a `Mark`, a command that does nothing, and waits for its commit.
 
 use std::collections::{HashMap, hash_map::Entry};
 
@@ -27,9 +29,11 @@ const WAITING_MAX: usize = 64 * 1024;
 pub(super) struct Events {
     /// The connections that have a connect event. They get a disconnect event even if their app turns events off.
     begun: foldhash::HashMap<ConnId, Epoch>,
-    /// The uncommitted items by sequence number. A disconnect event stores its terminal.
+    /// The uncommitted events and `Mark`s by sequence number. The value is the terminal, except for a connect
+    /// event.
     waiting: foldhash::HashMap<u64, Option<(AppId, TerminalId)>>,
-    /// The reports that wait for the commit of a disconnect event or `Mark`, with its sequence number.
+    /// The frames that wait for the commit of a disconnect event or `Mark`, with that command's sequence
+    /// number.
     held_close_frames: HashMap<(AppId, TerminalId), (u64, CloseFrames)>,
     /// The Binds that wait behind an uncommitted disconnect event.
     binds: HashMap<(AppId, TerminalId), BindAsk>,
@@ -47,7 +51,7 @@ pub(super) struct Admission {
 }
 
 impl Events {
-    /// Returns the number of uncommitted items in the publish lane.
+    /// Returns the number of uncommitted events and `Mark`s.
     pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
@@ -75,8 +79,10 @@ impl Events {
         }
     }
 
-    /// Sends a disconnect event or `Mark` if one is needed, and holds `close_frames` until its commit. Returns a
-    /// `CloseFrames` to send now: this one if it need not wait, or an earlier one that it replaces.
+    /// Sends a disconnect event or `Mark` if one is needed, and holds `close_frames` until its commit.
+    ///
+    /// Returns the frames to send now: `close_frames` if they need not wait, or else any that were still held
+    /// for an earlier connection of the terminal.
     pub(super) fn disconnected(
         &mut self,
         (link, ends): (&mut Link, &mut Ends),
@@ -104,8 +110,11 @@ impl Events {
             .map(|(_, earlier)| earlier)
     }
 
-    /// Decides whether a Bind must wait. The lane orders the events of a terminal that reconnects to this edge, but its
-    /// Bind must not overtake its Unbind, or a discarded will would be published.
+    /// Orders a Bind after the end of the terminal's previous connection on this edge.
+    ///
+    /// The Bind must not overtake a held Unbind, or the leader would publish a will that was discarded. If
+    /// the old connection has uncommitted messages, both wait for the commit. Otherwise the Unbind is
+    /// released now: the lane already keeps the two connections' events in order.
     pub(super) fn admit(&mut self, ask: BindAsk) -> Admission {
         if self.held_close_frames.is_empty() {
             return Admission { ask: Some(ask), ..Admission::default() };
@@ -133,7 +142,7 @@ impl Events {
         }
     }
 
-    /// Returns the `CloseFrames` that waited for the commit of this item, and any Bind that waited behind it.
+    /// Returns the frames that waited for the commit of command `seq`, and any Bind that waited behind them.
     pub(super) fn committed(&mut self, seq: u64) -> Option<(CloseFrames, Option<BindAsk>)> {
         let whose = self.waiting.remove(&seq)??;
         self.held_close_frames.get(&whose).filter(|(awaited, _)| *awaited == seq)?;

@@ -52,7 +52,8 @@ impl FilterCounts {
         self.sys.keys().copied().collect()
     }
 
-    /// Sends the changes to the leader. They wait until the link is live, because Resume has a copy of the filters.
+    /// Sends the changes to the leader. Does nothing until the link is live, because they must follow the
+    /// complete list of filters in the resume.
     pub(super) fn send_changes(&mut self, link: &mut Link) {
         if link.machine.is_live()
             && let Some(delta) = self.take_delta()
@@ -64,7 +65,6 @@ impl FilterCounts {
         }
     }
 
-    /// Removes and returns the changes since the last call.
     fn take_delta(&mut self) -> Option<FilterDelta> {
         if self.changed.is_empty() {
             return None;
@@ -95,7 +95,6 @@ impl FilterCounts {
         self.shards.len()
     }
 
-    /// Asserts that every filter has a subscriber, and that the counts of `$SYS` filters are right.
     pub(super) fn check_invariants(&self) {
         let mut by_app = BTreeMap::<AppId, usize>::new();
         for ((app, filter), shards) in &self.shards {

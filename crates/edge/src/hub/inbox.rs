@@ -12,7 +12,8 @@ use tokio::sync::oneshot;
 use super::link::Link;
 use crate::inbox::Forward;
 
-/// The reply channels of the current link's requests, by request number. Dropping one gives its caller a 503.
+/// The reply channels of the current link's requests, by request number. Dropping a channel makes the HTTP
+/// request fail with status 503.
 #[derive(Debug, Default)]
 pub(super) struct InboxRequests(HashMap<u64, oneshot::Sender<InboxReply>>);
 

@@ -2,7 +2,7 @@
 
 use super::Hub;
 
-/// A larger structure is not checked, so that tests with many connections stay fast.
+/// A structure with more entries is not checked, so that tests with many connections stay fast.
 const CHECKED_MAX: usize = 2_048;
 
 impl Hub {

@@ -36,7 +36,6 @@ impl Leaving {
         Self { departure, told_intake: None, is_isolated: false, is_drained: false, is_awaited: false }
     }
 
-    /// Begins to shut down.
     pub(super) fn stop(&mut self, cx: &Context, within_ms: u64) {
         self.departure.stop(cx.now_ms, within_ms);
         self.is_awaited = true;
@@ -76,7 +75,7 @@ impl Leaving {
         let intake = self.departure.intake();
         if self.told_intake.replace(intake) != Some(intake) {
             cx.shared.set_refusing(intake.refuses);
-            // Otherwise the next leader gets the report after its Welcome.
+            // Without a leader, the report is sent after the next Welcome.
             if guidance == Guidance::Led {
                 link.send_control(cx, EdgeControl::Intake(intake));
             }
@@ -115,7 +114,7 @@ pub(super) fn send_away(cx: &mut Context, SendAway { count, to }: SendAway) {
     spread(cx, u64::from(count), Leave::Elsewhere);
 }
 
-/// Has each shard disconnect its share of `count` terminals.
+/// Disconnects `count` terminals, divided among the shards in proportion to their connections.
 fn spread(cx: &mut Context, mut count: u64, leave: Leave) {
     if count == 0 {
         return;

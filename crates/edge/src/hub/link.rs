@@ -53,7 +53,6 @@ impl Link {
         self.level.is_some()
     }
 
-    /// Returns whether a connection is open and has this feature.
     pub(super) fn supports(&self, feature: Feature) -> bool {
         self.level.is_some_and(|level| level.has(feature))
     }
@@ -79,7 +78,8 @@ impl Link {
         cx.actions.push(Action::Hangup);
     }
 
-    /// Sends a frame if a connection is open. The state machine resends any that the next connection needs.
+    /// Sends a frame if a connection is open, and otherwise drops it. [`EdgeLink`] resends its commands on
+    /// the next connection.
     pub(super) fn send(&self, cx: &mut Context, frame: ToLeader) {
         if self.is_open() {
             cx.actions.push(Action::Send(frame));

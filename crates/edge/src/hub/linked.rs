@@ -1,7 +1,7 @@
 //! [`Linked`] is everything that belongs to one link: its terminals, and the requests that wait for its leader.
 //!
-//! It only routes messages. Its parts own their state, and borrow the [`Context`] and each other: as arguments or, for
-//! an operation with many steps, through a handler such as [`Binder`].
+//! [`Linked`] itself only routes messages to its fields, each of which handles one kind of request. An
+//! operation that needs many fields borrows them through a short-lived struct such as [`Binder`].
 
 use std::{collections::VecDeque, mem};
 
@@ -65,8 +65,8 @@ pub(super) struct Linked {
     lookups: Lookups,
     pub(super) publishes: Publishes,
     pub(super) transients: Transients,
-    /// The QoS 2 steps and drops that sessions wait for, by the sequence number that covers them. Bounded by their
-    /// windows and queues.
+    /// The sessions that wait for the commit of a QoS 2 step, or of the receipts for dropped pushes, each
+    /// with the sequence number of that batch. Bounded by the sessions' windows and queues.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     // Reset when the link is lost.
     resume: Option<Resume>,
@@ -76,7 +76,8 @@ pub(super) struct Linked {
     retained: RetainedAsks,
     pub(super) logins: LoginAsks,
     pub(super) inbox: InboxRequests,
-    /// The last push that preceded the latest response on the delivery stream.
+    /// The push id in the latest [`Deliver::Reply`]: that reply took effect after this push and before the
+    /// next.
     replied_after: PushId,
 }
 
@@ -130,12 +131,10 @@ impl Linked {
         ]
     }
 
-    // ------------------------------------------------------------ the state of the link
-
-    /// Asks the shards for their parts of Resume.
+    /// Starts a resume by asking each shard for its report.
     pub(super) fn welcomed(&mut self, cx: &mut Context) {
         self.binds.link_changed();
-        // After an accepted loss of data, a cluster reuses the lost ids for other pushes.
+        // The cache may be stale: a cluster that has lost data may give the ids of lost pushes to new ones.
         self.payloads.cache.clear();
         self.resume = Some(Resume::new(cx.ports.len()));
         cx.ports.push_all(|| ToShard::Report(self.link.no()));
@@ -199,7 +198,8 @@ impl Linked {
         self.credits = Credits::default();
         self.retained = RetainedAsks::default();
         self.inbox = InboxRequests::default();
-        // The next leader may be that of a restored cluster, which never had events.
+        // Forget which events the apps have selected. A restored cluster that never had any sends no frame
+        // that would clear them.
         self.link.shared.set_choices(Default::default());
         self.link.machine.start_new_life(cx.now_ms, incarnation);
     }
@@ -223,8 +223,6 @@ impl Linked {
             ending.advance(cx.now_ms, &mut self.link.machine);
         }
     }
-
-    // ------------------------------------------------------------ from the shards
 
     pub(super) fn handle_shard(&mut self, cx: &mut Context, message: ToHub) {
         match message {
@@ -283,7 +281,8 @@ impl Linked {
                 all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
             }
             ToHub::ShareReceipts(receipts) => self.credits.add(cx, &mut self.link, receipts),
-            // No session waits for this step.
+            // Drop `MarkIncomplete` if the cluster's level cannot log it. No session waits for its commit, so
+            // it needs no response.
             ToHub::Step { step, .. }
                 if step.step == Step::MarkIncomplete
                     && !self.link.cluster_has(Feature::CopyPerSubscription) => {}
@@ -314,7 +313,7 @@ impl Linked {
             ToHub::ConfirmFilters(conn, request) => self.confirmations.add(conn, request),
             ToHub::Report(no, report) if no == self.link.no() => self.reported(*report),
             ToHub::LeaseMissed(no) if no == self.link.no() => self.link.machine.restart(cx.now_ms),
-            // These concern an earlier link, or the hub itself.
+            // The first two are from an earlier link, and `Hub` handles `AllClosed`.
             ToHub::Report(..) | ToHub::LeaseMissed(_) | ToHub::AllClosed => {}
         }
     }
@@ -334,8 +333,6 @@ impl Linked {
             other => self.handle_shard(cx, other),
         }
     }
-
-    // ------------------------------------------------------------ from the leader
 
     pub(super) fn handle_frame(&mut self, cx: &mut Context, frame: FromLeader) {
         let machine = &mut self.link.machine;
@@ -509,8 +506,6 @@ impl Linked {
         let Some(answer) = self.inbox.answered(request, answer) else { return };
         self.changer(cx).answered(request, &answer, after);
     }
-
-    // ------------------------------------------------------------ handlers
 
     fn binder<'a>(&'a mut self, cx: &'a mut Context) -> Binder<'a> {
         let Self { link, binds, bindings, ends, events, payloads, .. } = self;

@@ -20,14 +20,15 @@ pub(super) struct LoginAsks {
     under_way: HashMap<u64, oneshot::Sender<Result<LoginAnswer, RefuseReason>>>,
     /// Whether the leader has sent a policy.
     has_policy: bool,
-    /// Whether the leader has reported sign-outs. Requests are sent only after that or after a policy.
+    /// Whether the leader has sent `HasSignOuts`. Login requests are sent only if this or `has_policy` is
+    /// set.
     has_sign_outs: bool,
     /// The options of the policy that the leader sends next.
     pub(super) options: OptionsByStep,
 }
 
 impl LoginAsks {
-    /// Applies a policy whose options came in the previous frame.
+    /// Applies the policy of a `Logins` control frame, with the options of any `StepOptions` frame before it.
     pub(super) fn told(&mut self, cx: &mut Context, logins: Logins, apps: Vec<(AppId, String)>) {
         let options = std::mem::take(&mut self.options);
         self.changed(cx, (logins, options), apps);
@@ -49,7 +50,8 @@ impl LoginAsks {
         cx.shared.logins.set_has_sign_outs(true);
     }
 
-    /// Called when the keys arrive, which follow any policy. Without a policy, the cluster has no login steps or rules.
+    /// Handles the arrival of the keys. The leader sends any login policy before them, so if none has
+    /// arrived, the cluster has no login steps or rules.
     pub(super) fn keys_told(&self, cx: &mut Context) {
         cx.shared.logins.set_has_sign_outs(self.has_sign_outs);
         if !self.has_policy {
@@ -88,7 +90,7 @@ fn apply(cx: &mut Context, logins: Logins, options: &OptionsByStep, apps: Vec<(A
     }
 }
 
-/// Closes the connections of these users before any later delivery.
+/// Makes the shards close the connections of changed or removed users, before they handle any later delivery.
 pub(super) fn void_users(cx: &mut Context, serials: Vec<u64>) {
     let serials = Arc::new(serials.into_iter().collect());
     cx.ports.push_all(|| ToShard::UsersVoided(Some(Arc::clone(&serials))));

@@ -210,9 +210,9 @@ impl Hub {
         sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout()).min(self.cx.delays.next_end_ms())
     }
 
-    /// Returns whether the hub reads deliveries. They wait on their stream while there is no lease (the response to a
-    /// heartbeat may be on its way), while a shard has no room, and before a new incarnation. An edge that shuts down
-    /// keeps reading, because the stream also carries responses.
+    /// Returns whether the hub reads the delivery stream. It does not while the edge has no valid lease,
+    /// while a shard's queue is full, or while it closes all connections for a new incarnation. An edge that
+    /// shuts down keeps reading, because the stream also carries responses to its commands.
     pub(crate) fn may_deliver(&self, now_ms: EdgeMs) -> bool {
         let is_open = self.linked.ending.is_none_or(|ending| ending.is_stopping);
         self.linked.link.machine.may_act(now_ms) && self.cx.ports.have_room() && is_open
@@ -227,7 +227,8 @@ impl Hub {
         self.linked.waiting().into_iter().chain([("delayed publishers", self.cx.delays.len())])
     }
 
-    /// Sends the bridges' counters and states to the leader. Bridges exist only if the leaders support them.
+    /// Sends the bridges' counters and states to the leader. A leader that does not know bridges starts none,
+    /// so it is never sent these frames.
     pub(crate) fn report_bridges(&mut self, reports: Vec<BridgeReport>, states: Vec<BridgeState>) {
         let link = &self.linked.link;
         if link.is_welcome() && !reports.is_empty() {
@@ -242,8 +243,6 @@ impl Hub {
         self.cx.ports.push_all(|| ToShard::Stop);
     }
 
-    // ------------------------------------------------------------ a turn
-
     fn take(&mut self, mut next: impl FnMut(&Self) -> Option<Event>) {
         for _ in 0..BATCH_MAX {
             let Some(event) = next(self) else { return };
@@ -256,7 +255,8 @@ impl Hub {
         let cx = &mut self.cx;
         match event {
             Event::Shards(batch) => batch.into_iter().for_each(|message| self.handle_shard(message)),
-            // The link was closed in this turn, so its last frame would reach the shards after `LinkLost`.
+            // The link was closed earlier in this turn. Drop its frame, which would otherwise reach the
+            // shards after `LinkLost`.
             Event::Control(_) | Event::Frame(_) | Event::Deliver(_) if !self.linked.link.is_open() => {}
             Event::Control(frame) | Event::Frame(frame) => self.linked.handle_frame(cx, frame),
             Event::Deliver(frame @ (Deliver::Relayed(..) | Deliver::Published(..) | Deliver::Reply(..))) => {
@@ -336,8 +336,6 @@ impl Hub {
         self.cx.shared.set_bound(self.linked.bindings.len());
     }
 
-    // ------------------------------------------------------------ the link
-
     fn dialled(&mut self, level: Option<Level>) {
         let link = &mut self.linked.link;
         match level {
@@ -355,7 +353,6 @@ impl Hub {
         }
     }
 
-    /// Handles the outputs of the link's state machine.
     fn follow_link(&mut self) {
         while let Some(output) = self.linked.link.machine.poll_output() {
             let Self { cx, linked, .. } = self;
@@ -406,7 +403,8 @@ impl Hub {
         self.cx.shared.set_apps(welcome.apps);
         // The new leader sends its own list of other edges, if there are any.
         self.cx.shared.set_peers(Vec::new());
-        // Report the intake before Resume, so that a drained edge learns of its drain before it is live.
+        // Report whether the edge accepts terminals before the resume. If the edge is drained, the leader
+        // then says so before the link is live.
         self.leaving.leader_changed();
         self.advance_leaving();
         self.report_public_tls();
@@ -443,8 +441,6 @@ impl Hub {
         self.cx.actions.push(Action::Ready(Err(NO_LINK.to_owned())));
         self.linked.lost(&mut self.cx);
     }
-
-    // ------------------------------------------------------------ settings from the leader
 
     fn configure(&mut self, frame: LeaderControl) {
         let cx = &mut self.cx;
@@ -508,8 +504,6 @@ impl Hub {
         self.linked.link.set_group_level(level);
         gauge!(names::LEVEL).set(f64::from(level.number()));
     }
-
-    // ------------------------------------------------------------ the end of an incarnation, and shutdown
 
     fn close_all(&mut self, is_stopping: bool) {
         // An edge that is declared dead while it shuts down needs no new incarnation.

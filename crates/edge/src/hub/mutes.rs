@@ -1,5 +1,5 @@
-//! Keeps the terminals that must get no best-effort copy of the next push: those in [`Mute`] frames, and those that get
-//! the push with status later.
+//! Keeps the terminals whose best-effort subscriptions must not receive the next push. They are either in
+//! their quiet hours ([`Mute`]), or in the push's audience but due to receive it later, with status.
 
 use std::{collections::BTreeMap, sync::Arc};
 

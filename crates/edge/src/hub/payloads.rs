@@ -42,7 +42,8 @@ impl Payloads {
         shared
     }
 
-    /// Returns a retained message for one subscriber. All subscribers of a large one get the same copy.
+    /// Prepares a retained message for one subscriber. A large one is cached, so that its subscribers share
+    /// one copy.
     pub(super) fn retained(&mut self, id: PushId, message: Message) -> Outgoing {
         if !message.is_large() {
             return Outgoing::new(message);
@@ -50,7 +51,7 @@ impl Payloads {
         self.cache.get(id).unwrap_or_else(|| self.keep(id, message, None))
     }
 
-    /// Returns a cached message, or else fetches it for this shard.
+    /// Returns a cached message. Otherwise returns `None` and fetches the message for this shard.
     pub(super) fn get(
         &mut self,
         cx: &mut Context,

@@ -2,8 +2,8 @@
 
 use crate::messages::{ShardDelivery, ToShard};
 
-/// While this many messages wait for one shard, the hub stops reading deliveries and drops QoS 0 messages for that
-/// shard. Responses and orders are still queued, because the number of connections bounds them.
+/// While this many messages wait for one shard, the hub stops reading deliveries and drops QoS 0 messages for
+/// that shard. Responses and orders to close are still queued, because the number of connections bounds them.
 const GATHERED_MAX: usize = 8 * 1024;
 
 /// One queue per shard, for the messages that have not entered its inbox yet. A full queue pauses the delivery stream,
@@ -49,8 +49,8 @@ impl Ports {
         port.gathered.push(message);
     }
 
-    /// Queues a message that is sent only after all earlier messages are in their shards' inboxes. So nothing that the
-    /// receiving shard then sends to another shard can overtake them.
+    /// Queues a message that is sent only once all earlier messages are in their shards' inboxes. Whatever
+    /// `shard` then sends to another shard cannot overtake those earlier messages.
     pub(crate) fn push_last(&mut self, shard: u16, message: ToShard) {
         self.ports.iter_mut().for_each(|port| port.is_awaited = !port.gathered.is_empty());
         self.last.push((shard, message));

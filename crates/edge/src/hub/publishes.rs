@@ -30,16 +30,18 @@ use crate::{
 
 /// The maximum number of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded.
 pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
-/// The maximum bytes of uncommitted publishes. Beyond it, a PUBLISH is refused likewise, or dropped if it has QoS 0.
+/// The maximum bytes of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded, or
+/// dropped if it has QoS 0.
 const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
 
-/// While this many bundles or single publishes wait for their commits, shards collect small bundles for a moment.
+/// While this many bundles or single publishes wait for their commits, shards delay small bundles briefly to
+/// add more messages.
 const COLLECTED_FROM: usize = 16;
 
 /// The publishes that wait for their commit.
 #[derive(Debug, Default)]
 pub(super) struct Publishes {
-    /// By sequence number.
+    /// Keyed by the sequence number in the publish lane.
     pending: Unanswered<PendingPublish>,
     bytes: usize,
     /// The number of messages in the pending bundles, beyond one per bundle.
@@ -64,15 +66,18 @@ enum PendingKind {
     Bundle(BundleRequesters),
     /// A QoS 0 message for the log.
     Relay(RequestNo, Box<Untracked>),
-    /// A retained QoS 0 message, below level 8. It has no response, but later requests wait for it in `Retains`.
+    /// A retained QoS 0 message, which levels below 8 store with a command of its own instead of `Relay`. The
+    /// session gets no response, but its later requests wait in [`Retains`].
     Retain,
     /// Application receipts, with the session's request number if it waits for the response.
     AppReceipts(Option<RequestNo>),
     /// A QoS 0 message that is logged as an event. No session waits for it.
     Event,
-    /// A connection's position in its unsent retained messages. Its later requests wait in [`Retains`].
+    /// A record of which retained messages a session has yet to receive. Its later requests wait in
+    /// [`Retains`].
     RetainedLeft,
-    /// A will's new permission. The response to AUTH waits for it.
+    /// An update of whether the will may be published, after re-authentication. The response to AUTH waits
+    /// for it.
     RenewWill,
 }
 
@@ -80,12 +85,12 @@ enum PendingKind {
 #[derive(Debug)]
 struct BundleRequesters {
     all: Vec<Requester>,
-    /// One bit per entry of `all`, set once it has been answered.
+    /// One bit per entry of `all`, set once that request has had its response.
     answered: u64,
 }
 
 impl BundleRequesters {
-    /// Returns the responses for the unanswered requests, except those in the `deferred` bit mask.
+    /// Returns a response for each request that has had none, except those whose bit is set in `deferred`.
     fn answer(&mut self, result: PublishResult, deferred: u64) -> Vec<(Requester, PublishResult)> {
         let skipped = self.answered | deferred;
         self.answered |= !deferred;
@@ -116,9 +121,10 @@ fn respond(
 
 /// The connections with uncommitted retained QoS 0 messages, and the requests that they sent afterwards.
 ///
-/// Such a message is not acknowledged, so a terminal may subscribe right after it, and must then receive it
-/// ([MQTT-3.3.1-5]). Publishes and session requests reach the leader on separate streams, so subscription changes and
-/// requests for retained messages wait here. This is bounded, because a session has few outstanding requests.
+/// QoS 0 has no acknowledgement, so a terminal may subscribe right after it has published a retained message.
+/// It must then receive that message ([MQTT-3.3.1-5]). But session requests use another stream than
+/// publishes, and could overtake the message. So subscription changes and requests for retained messages wait
+/// here until the commit. This is bounded, because a session has few outstanding requests.
 #[derive(Debug, Default)]
 pub(super) struct Retains(HashMap<ConnId, Retaining>);
 
@@ -152,7 +158,8 @@ impl Retains {
         self.0.remove(&conn).map(|retaining| retaining.held).unwrap_or_default()
     }
 
-    /// Forgets a connection that has ended. Returns its held subscription changes, which its session must still get.
+    /// Forgets a connection that has ended. Returns its held subscription changes, which the caller must
+    /// still send, because the session may outlive the connection.
     pub(super) fn forget(&mut self, conn: ConnId) -> Vec<ToHub> {
         let mut held = self.0.remove(&conn).map(|retaining| retaining.held).unwrap_or_default();
         held.retain(|message| !matches!(message, ToHub::Retained { .. }));
@@ -185,7 +192,8 @@ impl Publishes {
         self.pending.len() + self.bundled
     }
 
-    /// Responds to the messages of a bundle that are not `deferred`. The bundle stays in its lane.
+    /// Responds to the messages of a bundle whose bit is not set in `deferred`. The bundle stays in the lane
+    /// until the leader's second response.
     pub(super) fn answer_some(&mut self, cx: &mut Context, seq: u64, result: PublishResult, deferred: u64) {
         if let Some(PendingPublish { conn, kind: PendingKind::Bundle(requesters), .. }) =
             self.pending.get_mut(seq)
@@ -208,7 +216,8 @@ impl Publishes {
         }
     }
 
-    /// Records the position that the leader gave to a QoS 0 message. The response follows.
+    /// Records where the leader has ordered a QoS 0 message among the pushes. Call this before handling its
+    /// response.
     pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
         if let Some(PendingPublish { kind: PendingKind::Relay(_, message), .. }) = self.pending.get_mut(seq) {
             message.order = order;
@@ -216,7 +225,6 @@ impl Publishes {
     }
 }
 
-/// The parts of the hub's state that a publish needs.
 pub(super) struct Publisher<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) link: &'a mut Link,
@@ -274,7 +282,8 @@ impl Publisher<'_> {
         }
     }
 
-    /// Sends a bundle, or refuses all of it if the lane is already full. So one bundle may exceed the limits.
+    /// Sends a bundle, or refuses all its messages if the lane is already full. The last bundle that is
+    /// admitted may exceed the limits.
     fn publish_messages(
         &mut self,
         BundledPublishes { messages, requesters, chained, options, .. }: BundledPublishes,
@@ -323,7 +332,8 @@ impl Publisher<'_> {
         }
     }
 
-    /// Counts a QoS 0 message that was not logged. It is dropped, because it could overtake earlier messages.
+    /// Counts a QoS 0 message that is dropped because it could not be logged. Relaying it without the log
+    /// could let it overtake its publisher's earlier messages.
     fn count_unlogged(&mut self, is_retained: bool) {
         counter!(names::RETAIN_REFUSED).increment(u64::from(is_retained));
         self.cx.count_dropped("refused");
@@ -378,14 +388,16 @@ impl Publisher<'_> {
         self.push_anyway(pending, terminal, PublishBody::RenewWill(renewal));
     }
 
-    /// Sends an item regardless of the limits. For items that must not be refused, and that their connection bounds.
+    /// Sends a command regardless of the limits. Only for commands that must not be refused, and of which
+    /// each connection has a bounded number.
     fn push_anyway(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) {
         let seq = self.link.machine.publish_anyway(|seq| Publish { seq, terminal, body });
         self.state.bytes += pending.size;
         self.state.pending.push(seq, pending);
     }
 
-    /// Logs a QoS 0 message as an event, unless the lane is half full. The rest is reserved for awaited messages.
+    /// Logs a QoS 0 message as an event, or drops the event if the lane is half full. The other half is
+    /// reserved for messages whose publishers wait for a response.
     pub(super) fn event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
         let has_room = self.state.messages() < PUBLISHES_MAX / 2 && self.state.bytes < PUBLISHES_LEN_MAX / 2;
         let pending = PendingPublish { conn, kind: PendingKind::Event, size: message.message().size() };
@@ -395,7 +407,7 @@ impl Publisher<'_> {
         }
     }
 
-    /// Sends an item, or returns `false` if the lane is full.
+    /// Sends a command, or returns `false` if the lane is full.
     fn push_publish(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) -> bool {
         self.push_built(pending, terminal, |_, _| body)
     }
@@ -412,7 +424,8 @@ impl Publisher<'_> {
         }
         let state = &mut *self.state;
         let publish = |seq| Publish { seq, terminal, body: build(state, seq) };
-        // Bypass the link's own limit, so that the events of a mass disconnect do not crowd out publishes.
+        // The link's own limit also counts connect and disconnect events. Bypass it while there are any, so
+        // that a mass disconnect does not crowd out publishes.
         let seq = match self.has_events {
             true => Some(self.link.machine.publish_anyway(publish)),
             false => self.link.machine.publish(publish),
@@ -434,8 +447,8 @@ impl Publisher<'_> {
         self.push_anyway(pending, terminal, PublishBody::PubRel(exchange));
     }
 
-    /// Handles the response to an item of the lane. Returns the requests that it held back, or `None` if the item was
-    /// not a publish.
+    /// Handles the response to command `seq` of the publish lane. Returns the requests that waited for it in
+    /// [`Retains`], or `None` if [`super::events`] sent the command.
     pub(super) fn answered(
         &mut self,
         seq: u64,
@@ -443,7 +456,8 @@ impl Publisher<'_> {
     ) -> Option<Vec<ToHub>> {
         let PendingPublish { conn, kind, size } = self.state.pending.answer(seq)?;
         self.state.bytes -= size;
-        // The item was committed before the leader changed, so it is unknown whether it had subscribers.
+        // `None` means that the response was lost with an earlier link. The command is committed, but whether
+        // the message had subscribers is unknown.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
         if matches!(kind, PendingKind::Single(_)) {
             self.state.chains.answered(conn, result);
@@ -463,7 +477,8 @@ impl Publisher<'_> {
                     self.cx.count_dropped("taken-over");
                     self.transients.relayed(self.cx, conn, request, message.order);
                 }
-                // Only `Unavailable` is ordered after the earlier messages' deliveries, so relaying could overtake.
+                // The leader sends only `Unavailable` after the deliveries of the publisher's earlier
+                // messages. After any other refusal, relaying this message could overtake them, so drop it.
                 Err(reason)
                     if reason != RefuseReason::Unavailable
                         && self.link.cluster_has(Feature::LoggedRefusals) =>

@@ -11,7 +11,7 @@ use super::link::Link;
 pub(super) struct Pulls(Vec<PageRequest>);
 
 impl Pulls {
-    /// Without a live link a pull is dropped, and its session pulls again on the next one.
+    /// Queues a pull. Without a live link it is dropped, and its session pulls again on the next link.
     pub(super) fn add(&mut self, link: &mut Link, pull: PageRequest) {
         if !link.supports(Feature::BatchedPulls) {
             let PageRequest { no, epoch, after, max } = pull;

@@ -25,7 +25,7 @@ impl Resume {
         Self { awaited: shards, ..Self::default() }
     }
 
-    /// Returns whether all shards have reported.
+    /// Adds one shard's report, and returns whether all shards have now reported.
     pub(super) fn add(&mut self, report: ShardReport) -> bool {
         self.terminals.extend(report.terminals);
         for (push, set) in report.in_flight {
@@ -37,12 +37,14 @@ impl Resume {
     }
 
     pub(super) fn send(self, link: &mut EdgeLink, bindings: &Bindings, ends: &Ends, filters: FilterDelta) {
-        // A connection bound by the old link's last frame has no report. The default makes it pull its pushes.
+        // A connection may have been bound so late that its shard did not report it. The default marks it as
+        // not live, so it pulls its pushes.
         let feed = |conn| self.terminals.get(conn).copied().unwrap_or_default();
         let bound = bindings.iter().map(|((app, id), it)| it.report(*app, id.clone(), feed(&it.conn)));
         let overtaken = ends.overtaken().filter(|old| bindings.get(old.app, &old.terminal).is_none());
         let mut reports: Vec<BindingReport> = bound.chain(overtaken.cloned()).collect();
-        // The leader needs this order. It also removes hash order, which would keep a simulation from being replayed.
+        // Sort in the order in which the leader restores bindings. Hash order would also keep a simulation
+        // from being replayed.
         reports.sort_unstable_by_key(|report| (report.no, report.epoch));
         link.resume(reports, filters, self.in_flight, self.shared);
     }

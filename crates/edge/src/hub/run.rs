@@ -36,14 +36,11 @@ pub(crate) enum Order {
     Leave(u64, oneshot::Sender<()>),
     /// See [`Event::Drain`].
     Drain(oneshot::Sender<()>),
-    /// See [`Event::Seeds`].
     Seeds(Vec<String>),
-    /// See [`Event::PublicTls`].
     PublicTls(cluster_proto::acme::PublicTlsReport),
     Stop,
 }
 
-/// The channels and threads that the hub works with.
 pub(crate) struct HubIo {
     pub(crate) dialler: Dialler,
     pub(crate) bridges: Bridges,
@@ -60,8 +57,9 @@ struct Driver {
     io: HubIo,
     inputs: Inputs,
     dialling: Option<JoinHandle<anyhow::Result<LinkStreams>>>,
-    /// The callers that wait for [`Action::Left`] and [`Action::Exit`].
+    /// The caller that waits for [`Action::Left`].
     on_left: Option<oneshot::Sender<()>>,
+    /// The caller that waits for [`Action::Exit`].
     on_exit: Option<oneshot::Sender<()>>,
     /// The hub's actions, in a vector that is reused.
     actions: Vec<Action>,
@@ -179,7 +177,8 @@ impl Driver {
             }
             Action::StopBridges => bridges.stop(),
             Action::ReportBridges => {
-                // Read the states first, so that a bridge reported as connected has also reported its earlier losses.
+                // Read the states before the counters. When the leader sees a bridge as connected, it then
+                // also has the count of the messages that the bridge lost before.
                 let states = bridges.states();
                 self.hub.report_bridges(bridges.reports(), states);
             }
@@ -209,7 +208,7 @@ impl Inputs {
             ToLeader::Publish(frame) => drop(streams.publish.send(frame)),
             ToLeader::Receipts(frame) => drop(streams.receipts.send(frame)),
             ToLeader::Fetch(frame) => drop(streams.fetch.send(frame)),
-            // The hub stays within `transient_room`.
+            // The queue cannot be full, because the hub sends at most `transient_room` frames per turn.
             ToLeader::Transient(frame) => drop(streams.transient.try_send(frame)),
         }
     }

@@ -1,7 +1,8 @@
 //! Applies the cluster's settings to the edge, and reports the node's own settings to the leader.
 //!
-//! The settings of a new link take effect with its Welcome. So they precede the keys and login policy that let the edge
-//! admit terminals, and the settings of a deposed leader, whose Welcome is rejected, never take effect.
+//! On a new link, the settings arrive before Welcome and take effect with it. They are thus in force before
+//! the keys and login policy arrive, without which the edge admits no terminal. The settings of a deposed
+//! leader never take effect, because the edge rejects its Welcome.
 
 use std::{mem, sync::Arc};
 
@@ -45,7 +46,8 @@ impl Settings {
         }
     }
 
-    /// Must be called before the shards are asked for their parts of Resume.
+    /// Applies the settings that arrived before Welcome. Must be called before the shards are asked for their
+    /// reports for the resume.
     pub(super) fn welcomed(&mut self, cx: &mut Context, link: &Link) {
         let announced = mem::take(&mut self.announced);
         self.apply(cx, link, announced);

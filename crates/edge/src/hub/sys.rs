@@ -16,7 +16,6 @@ use crate::{
     messages::{ToShard, Untracked},
 };
 
-/// The topics, and when they are sampled next.
 #[derive(Debug)]
 pub(super) struct Sys {
     topics: SysTopics,
@@ -65,13 +64,12 @@ impl Sys {
             return Vec::new();
         }
         let values = self.topics.values(cx.now_ms, own_stats(cx), cluster);
-        // These messages have QoS 0, so no session resumes them by their id.
+        // The id is a placeholder. It is needed only to resume a delivery, which never happens with QoS 0.
         let kept = |message| RetainedPublish { id: PushId::retained(0), message, expires_at_ms: None };
         messages(app, &values, filter).map(kept).collect()
     }
 }
 
-/// Returns the counters of this edge.
 pub(super) fn own_stats(cx: &Context) -> Stats {
     let mut stats = cx.shared.stats();
     stats.publishes_dropped += cx.dropped;

@@ -85,7 +85,9 @@ impl Transients {
         }
     }
 
-    /// Relays a QoS 0 message that was not logged. It is not retained, and below level 9 it may overtake earlier ones.
+    /// Relays a QoS 0 message that the leader could not log. It is not stored as a retained message. Below
+    /// level 9, the leader's refusal is not ordered among the deliveries, so the message may overtake earlier
+    /// ones.
     pub(super) fn relay_unlogged(
         &mut self,
         cx: &mut Context,
@@ -103,7 +105,8 @@ impl Transients {
         self.relayed(cx, conn, request, message.order);
     }
 
-    /// Passes a relayed message's order to its shard. If the leader has set none, the message follows the last push.
+    /// Tells the publisher's shard that its QoS 0 message was relayed, and where it is ordered among the
+    /// pushes. If `order` is not set, the message follows the last push that this edge has received.
     pub(super) fn relayed(&self, cx: &mut Context, conn: ConnId, request: RequestNo, order: Order) {
         let order = if order.is_set() { order } else { Order::behind(self.dispatched) };
         cx.ports.push_last(conn.shard, ToShard::Relayed(conn, request, order));

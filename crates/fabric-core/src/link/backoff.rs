@@ -16,7 +16,6 @@ impl Backoff {
         Self { first_ms, max_ms, attempt: 0, random: seed }
     }
 
-    /// Returns the delay before the next attempt, in milliseconds.
     pub fn next_ms(&mut self) -> u64 {
         let ceiling = self.first_ms.saturating_mul(1 << self.attempt.min(30)).min(self.max_ms);
         self.attempt = self.attempt.saturating_add(1);

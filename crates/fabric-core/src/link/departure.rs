@@ -1,5 +1,5 @@
-//! Decides when an edge refuses and disconnects its terminals, because it is drained, is shutting down or is cut off
-//! from the control group.
+//! Decides when an edge refuses and disconnects its terminals, because it is drained, is shutting down or can
+//! reach no control node.
 //!
 //! Normally the leader sets the pace ([`super::pace`]). The edge itself only spreads its disconnects evenly to meet its
 //! deadline, and uses a fixed pace when no leader instructs it.
@@ -9,13 +9,14 @@ use cluster_proto::{
     drain::{AT_ONCE, Intake},
 };
 
-/// The interval between rounds of disconnects on an edge that is shutting down or cut off.
+/// The interval between rounds of disconnects on an edge that is shutting down or reaches no control node.
 const TICK_MS: u64 = 100;
 /// The minimum number of terminals to disconnect per tick when no leader sets the pace.
 const UNLED_PER_TICK: u64 = AT_ONCE;
-/// How long a stopping edge waits for a leader before it uses the fixed pace. Without one, terminals cannot reconnect.
+/// How long a stopping edge waits for a leader before it uses the fixed pace. Waiting is worthwhile, because
+/// a disconnected terminal cannot reconnect while there is no leader.
 const LEADER_AWAITED_MS: u64 = 3_000;
-/// The time within which an edge that is cut off disconnects all its terminals.
+/// The time within which an edge disconnects all its terminals after [`Guidance::CutOff`].
 const CUT_OFF_WITHIN_MS: u64 = 30_000;
 
 /// Whether the edge has a leader that paces its disconnects.
@@ -47,6 +48,7 @@ pub struct Departure {
     is_alone: bool,
     countdown: Option<Countdown>,
     is_cut_off: bool,
+    /// When a leader last set the pace, or when the shutdown began if that is later.
     led_ms: EdgeMs,
     next_tick_ms: EdgeMs,
 }
@@ -85,7 +87,7 @@ impl Departure {
         }
     }
 
-    /// Returns the edge's report of whether it accepts terminals. Its field `refuses` is as of the last [`Self::poll`].
+    /// Returns whether the edge accepts terminals. Only [`Self::poll`] updates the field `refuses`.
     pub fn intake(&self) -> Intake {
         self.intake
     }
@@ -161,6 +163,7 @@ impl Departure {
         late.max(if is_unled { UNLED_PER_TICK } else { 0 }).min(terminals)
     }
 
+    /// Schedules refusing CONNECT in `notice_ms`, or at once if load balancers never saw the edge as ready.
     fn give_notice(&mut self, now_ms: EdgeMs, notice_ms: u64) {
         let from_ms = now_ms.saturating_add(if self.has_served { notice_ms } else { 0 });
         self.refuses_from_ms =

@@ -4,8 +4,8 @@
 //! The edge detects a lost leader by counting missed heartbeats, not by elapsed time. After a process pause, the caller
 //! must read the waiting responses and then its clock before it does other work.
 //!
-//! The edge ends its incarnation if `Welcome.applied` lacks receipts that it saw committed, because the log has then
-//! lost entries.
+//! If `Welcome::applied` lacks receipts whose commit a leader has confirmed, the log has lost entries. The
+//! edge then ends its incarnation.
 
 mod incarnation;
 mod search;
@@ -38,12 +38,13 @@ use crate::era::Era;
 /// The time limit for the response to `Hello`. A control node responds from memory, so one that takes longer is paused
 /// or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
-/// The time limit for the leader to confirm a resume. A full edge's resume takes some megabytes, and the leader may
-/// wait for the first commit of its term. Each heartbeat response restarts this timeout, because the leader is then
-/// restoring this edge or others.
+/// The time limit for the leader to confirm a resume. The resume of a full edge has some megabytes, and the
+/// leader may have to wait for the first commit of its term. Each heartbeat response restarts this timeout: a
+/// leader that responds is alive, and busy with the resume of this edge or another.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
-/// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader steps down
-/// well within this time. Afterwards, an earlier term belongs to a cluster that has replaced the edge's.
+/// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader
+/// steps down well within this time. A node that still leads in an earlier term after that must belong to
+/// another cluster, such as a restored one, which the edge then joins.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
 /// The number of unanswered heartbeats after which the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
@@ -51,14 +52,10 @@ const HEARTBEATS_MISSED_MAX: usize = 3;
 /// The longest time that session requests are collected for a batch.
 const COLLECT_REQUESTS_MS: u64 = 2;
 
-/// The configuration of an edge's link.
 #[derive(Clone, Debug)]
 pub struct EdgeLinkOptions {
-    /// The edge's node id.
     pub edge: NodeId,
-    /// The edge's current incarnation.
     pub incarnation: Incarnation,
-    /// The addresses at which the edge can be reached.
     pub addresses: NodeAddresses,
     /// The link addresses of control nodes, as `host:port`. Must not be empty.
     pub seeds: Vec<String>,
@@ -76,7 +73,8 @@ pub struct EdgeLinkOptions {
 #[derive(Debug)]
 pub struct EdgeLink {
     options: EdgeLinkOptions,
-    /// The highest incarnation that a leader has named in `LifeOver`, or else the process's first.
+    /// The highest incarnation that a leader has declared dead with `LifeOver`. Initially the first
+    /// incarnation of this process.
     last_life: Incarnation,
     state: EdgeState,
     draining: bool,
@@ -98,8 +96,8 @@ pub struct EdgeLink {
     is_first_life: bool,
     /// The address of the current link or connection attempt.
     dialled: String,
-    /// The level that was negotiated for this link. It may be lower than that of an earlier link, whose leader may have
-    /// numbered a share's assignments although this one does not.
+    /// The level that was negotiated for this link. It may be lower than that of an earlier link, so the
+    /// outbox may hold receipts that this leader does not understand.
     level: Level,
     lease: Lease,
     /// When `Hello` was sent. With the time in `Welcome`, this gives the first estimate of the leader's clock.
@@ -153,7 +151,6 @@ impl EdgeLink {
         }
     }
 
-    /// Returns the next action for the driver.
     pub fn poll_output(&mut self) -> Option<EdgeOutput> {
         self.outputs.pop_front()
     }
@@ -171,7 +168,6 @@ impl EdgeLink {
         }
     }
 
-    /// Returns the state of the link.
     pub fn state(&self) -> EdgeState {
         match self.state {
             EdgeState::Live if self.draining => EdgeState::Draining,
@@ -199,8 +195,8 @@ impl EdgeLink {
         &self.leader_clock
     }
 
-    /// Returns when a control node last sent a control frame. A redirect or refusal from this edge's own node does not
-    /// count, because that node may be cut off together with the edge.
+    /// Returns when a control node last sent a control frame. A redirect or refusal from the edge's own node
+    /// does not count, because it does not show that the edge can reach any other machine.
     pub fn last_contact_ms(&self) -> EdgeMs {
         self.last_contact_ms
     }
@@ -215,7 +211,6 @@ impl EdgeLink {
         self.cluster_stats
     }
 
-    /// Sets the statistics that the following heartbeats report.
     pub fn set_stats(&mut self, stats: Stats) {
         self.stats = stats;
     }
@@ -230,8 +225,6 @@ impl EdgeLink {
     pub fn waiting(&self) -> (usize, usize, usize) {
         (self.publishes.len(), self.outbox.len(), self.requests.len())
     }
-
-    // ------------------------------------------------------------ network and timer events
 
     /// Dials, sends a heartbeat or gives up the link, if one of these is due.
     pub fn handle_timeout(&mut self, now_ms: EdgeMs) {
@@ -271,7 +264,6 @@ impl EdgeLink {
         }
     }
 
-    /// Handles a frame from the control stream.
     pub fn handle_control(&mut self, now_ms: EdgeMs, frame: LeaderControl) {
         let leads = !matches!(frame, LeaderControl::Redirect { .. } | LeaderControl::Refused { .. });
         if leads || self.dialled != self.options.addresses.link {
@@ -311,7 +303,6 @@ impl EdgeLink {
         }
     }
 
-    /// Handles a frame from the publish stream.
     pub fn handle_published(&mut self, published: Published) {
         if self.publishes.answer(published.seq).is_some() {
             self.outputs.push_back(EdgeOutput::PublishAnswered {
@@ -322,12 +313,10 @@ impl EdgeLink {
         }
     }
 
-    /// Handles a frame from the receipts stream.
     pub fn handle_committed(&mut self, now_ms: EdgeMs, committed: Committed) {
         self.recorded(now_ms, committed.seq);
     }
 
-    /// Handles a frame from the session stream.
     pub fn handle_session_reply(&mut self, now_ms: EdgeMs, reply: SessionReply) {
         let body = match self.requests.whole(reply.body) {
             Ok(Some(body)) => body,
@@ -346,10 +335,10 @@ impl EdgeLink {
         }
     }
 
-    // ------------------------------------------------------------ calls from the driver
-
-    /// Reports the edge's state to the leader, in response to [`EdgeOutput::Welcomed`]. Adds the pushes with
-    /// uncommitted receipts to `in_flight`, whose sets may therefore contain the numbers of shares.
+    /// Reports the edge's state to the leader, in response to [`EdgeOutput::Welcomed`].
+    ///
+    /// Pushes with uncommitted receipts are added to `in_flight`. A share's receipt has the share's number,
+    /// so the reported sets may contain shares as well as terminals.
     pub fn resume(
         &mut self,
         bindings: Vec<BindingReport>,
@@ -382,7 +371,8 @@ impl EdgeLink {
         }
     }
 
-    /// Like [`Self::filters_changed`], on the session stream, so no later request for retained messages overtakes it.
+    /// Like [`Self::filters_changed`], but uses the session stream, so that no later request for retained
+    /// messages overtakes the change.
     pub fn filters_changed_in_order(&mut self, delta: FilterDelta) {
         for part in report_frames::filters(delta) {
             self.request(SessionRequestBody::Filters(part));
@@ -420,7 +410,6 @@ impl EdgeLink {
         }
     }
 
-    /// Adds a share's receipt to the outbox.
     pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
         let outcome =
             if self.level.has(Feature::ShareAssignments) { outcome } else { outcome.without_assignment() };
@@ -430,19 +419,20 @@ impl EdgeLink {
     }
 
     fn is_understood(&self, outcome: Outcome) -> bool {
-        // Until it resumes, the edge does not know its next leader.
+        // Without a link, keep the receipt. `resume` removes it if the next leader does not understand it.
         let is_linked = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
         outcome != Outcome::Unacknowledged || self.level.has(Feature::ExactOutcomes) || !is_linked
     }
 
-    /// Queues a step of a QoS 2 exchange behind all earlier receipts and steps. It is committed when
-    /// [`EdgeOutput::Recorded`] reaches the returned sequence number. Call `flush` afterwards.
+    /// Queues a step of a QoS 2 exchange behind all earlier receipts and steps, and returns the sequence
+    /// number of its batch. [`EdgeOutput::Recorded`] reports the commit. Call `flush` afterwards.
     pub fn step(&mut self, step: ExchangeStep) -> u64 {
         self.outbox.add_step(step)
     }
 
-    /// Tells the leader which pushes the members of shares have acknowledged, so that it can send them more. If this is
-    /// lost with a link, the commit of the receipts frees the same room.
+    /// Tells the leader which pushes the members of shares have acknowledged, so that it can send them more.
+    /// Credits are not resent on a new link, because the commit of the receipts frees the same room in the
+    /// members' windows.
     pub fn credit(&mut self, credits: Vec<Credit>) {
         if self.is_live() {
             self.control(EdgeControl::Credits(credits));
@@ -454,8 +444,8 @@ impl EdgeLink {
         self.outbox.hurry();
     }
 
-    /// Makes the next flush send the receipts added so far. Returns the sequence number that [`EdgeOutput::Recorded`]
-    /// reaches at their commit.
+    /// Like [`Self::hurry_receipts`], and returns a sequence number. Once these receipts are committed,
+    /// [`EdgeOutput::Recorded`] reports that number or a higher one.
     pub fn await_receipts(&mut self) -> u64 {
         let seq = self.outbox.covering_seq();
         match self.outbox.is_empty() {
@@ -510,8 +500,9 @@ impl EdgeLink {
         Some(request)
     }
 
-    /// Abandons a `Bind` whose connection has ended. Returns whether the reply may still arrive on this link; the
-    /// caller must then end the binding. If the `Bind` was sent and gets no reply, the next link sends an `Unbind`.
+    /// Abandons a `Bind` whose connection has ended. Returns whether the reply may still arrive on this link.
+    /// If it arrives, the caller must end the binding. If the `Bind` was sent and its link is lost, the next
+    /// link sends an `Unbind` instead.
     pub fn give_up_bind(&mut self, request: u64) -> bool {
         self.requests.give_up_bind(request, self.state == EdgeState::Live)
     }
@@ -532,7 +523,6 @@ impl EdgeLink {
         }
     }
 
-    /// Returns whether the leader has yet to respond to the latest heartbeat.
     pub fn has_unanswered_heartbeat(&self) -> bool {
         self.lease.unanswered() > 0
     }
@@ -545,8 +535,6 @@ impl EdgeLink {
         }
     }
 
-    // ------------------------------------------------------------ internals
-
     fn welcome(&mut self, now_ms: EdgeMs, welcome: Welcome) {
         // A deposed leader lacks the latest commits, so it would report payloads as purged and terminals as deleted.
         let (term, heard_ms) = self.term;
@@ -554,8 +542,8 @@ impl EdgeLink {
             return self.hang_up(now_ms);
         }
         self.term = (welcome.term, now_ms);
-        // A new era means a restore or an accepted loss of data, and this edge's sessions may depend on the lost log
-        // entries. Below level 8, even the ids of lost pushes are reused.
+        // The era changes after a restore or an accepted loss of data. This edge's sessions may depend on the
+        // lost log entries, and below level 8 the cluster even gives the ids of lost pushes to new ones.
         if std::mem::replace(&mut self.was_welcomed, true) && Era::of(welcome.term) != Era::of(term) {
             return self.refused(
                 now_ms,
@@ -584,6 +572,7 @@ impl EdgeLink {
         self.outputs.push_back(EdgeOutput::Welcomed(welcome));
     }
 
+    /// Completes the commands of `lane` up to `seq`, which `Welcome` reports as already applied.
     fn applied_before(&mut self, now_ms: EdgeMs, lane: LaneName, seq: u64) {
         match lane {
             LaneName::Receipts => self.recorded(now_ms, seq),

@@ -40,7 +40,7 @@ type ReportNo = u32;
 /// so clients cannot make filters collide.
 type FilterHash = NonZeroU64;
 
-/// The filters that one edge has reported.
+/// The filters that one edge has reported since [`EdgeFilters::forget`] was last called for it.
 #[derive(Debug)]
 struct Report {
     no: ReportNo,
@@ -55,8 +55,8 @@ enum Filter {
 
 #[derive(Debug, Default)]
 struct AppFilters {
-    /// The uses that each report has for each filter. This is not a hash map, whose growth would stall the leader once
-    /// it has millions of entries.
+    /// What each report wants each filter for. This is not a hash map, because rehashing millions of entries
+    /// would stall the leader.
     uses: BTreeMap<(FilterHash, ReportNo), PerUse<bool>>,
     wildcards: FilterTree<FilterHash>,
     /// How many entries of `uses` have each `FilterUse`. Most apps have no best-effort filters, and their pushes need
@@ -73,7 +73,6 @@ impl AppFilters {
     }
 }
 
-/// A value for each use of a filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PerUse<T> {
     any: T,
@@ -101,10 +100,9 @@ impl<T> IndexMut<FilterUse> for PerUse<T> {
 }
 
 impl EdgeFilters {
-    /// Applies a change of filters that `edge` has reported.
     pub fn update(&mut self, edge: NodeId, delta: FilterDelta) {
-        // Sweeping as many filters as are added ensures that edges that keep resuming cannot add filters faster than
-        // their old ones are freed.
+        // Free one old filter for each new one. Otherwise an edge that resumes again and again could add
+        // filters faster than the sweep frees them.
         self.sweep(delta.added.len());
         for (app, filter, used_for) in delta.removed {
             self.remove(edge, app, &filter, used_for);
@@ -135,7 +133,7 @@ impl EdgeFilters {
         }
     }
 
-    /// Returns the edges with a subscriber of this use for `topic`, in ascending order.
+    /// Returns the edges that have reported a filter for `used_for` that matches `topic`, in ascending order.
     pub fn matching(&self, app: AppId, topic: &str, used_for: FilterUse) -> Vec<NodeId> {
         let mut edges = Vec::new();
         let Some(filters) = self.apps.get(&app).filter(|filters| filters.counts[used_for] > 0) else {
@@ -157,7 +155,6 @@ impl EdgeFilters {
         self.apps.get(&app).is_some_and(|filters| filters.counts[used_for] > 0)
     }
 
-    /// Like [`Self::may_have`], for all apps.
     pub fn may_have_any(&self, used_for: FilterUse) -> bool {
         self.counts[used_for] > 0
     }

@@ -26,7 +26,8 @@ pub enum EdgeOutput {
     Welcomed(Welcome),
     /// The link is live. Deliveries may proceed, and terminals that are catching up must pull.
     Live,
-    /// The link is lost. Drop its frames that are still queued; the next leader sends their contents again.
+    /// The link is lost. Drop the frames from the old leader that are still queued; the next leader sends
+    /// their contents again.
     Lost,
     /// The incarnation has ended. Close every terminal's connection, then call `start_new_life`.
     StartNewLife {
@@ -61,10 +62,8 @@ pub enum EdgeOutput {
     },
 }
 
-/// The response to a session request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionAnswer {
-    /// The leader's reply.
     Reply(SessionReplyBody),
     /// The subscription change was committed on an earlier link, and its reply was lost.
     Covered,

@@ -45,7 +45,6 @@ struct OfApp<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
-    /// Creates an empty buffer.
     pub fn new(bounds: Bounds) -> Self {
         Self { bounds, apps: BTreeMap::new(), turns: VecDeque::new(), len: 0 }
     }
@@ -105,7 +104,7 @@ impl<K: Clone + Eq + Hash, V: Merge> Default for Refusals<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Merge> Refusals<K, V> {
-    /// Like [`Gathered::add`].
+    /// Like [`Gathered::add`]. `is_proven` says whether the client had a genuine credential.
     #[must_use]
     pub fn add(&mut self, is_proven: bool, app: AppId, key: K, record: V) -> bool {
         self.0[usize::from(!is_proven)].add(app, key, record)
@@ -116,7 +115,6 @@ impl<K: Clone + Eq + Hash, V: Merge> Refusals<K, V> {
         self.0.iter_mut().find_map(Gathered::pop)
     }
 
-    /// Like [`Gathered::renew`].
     pub fn renew(&mut self) {
         self.0.iter_mut().for_each(Gathered::renew);
     }

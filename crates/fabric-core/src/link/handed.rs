@@ -1,8 +1,10 @@
 //! The leader's record of pushes *in flight*: handed to an edge, and without a committed receipt.
 //!
-//! The record is deliberately a superset. A terminal that disconnects stays in it until its receipt, a withdrawal or
-//! the end of the push removes it. An extra entry costs a request to the edge, or counts a push as sent that was only
-//! queued. A missing entry would settle a push that the terminal may be reading.
+//! The record is deliberately a superset. A terminal that disconnects stays in it until its receipt arrives,
+//! or the push is withdrawn or settled.
+//!
+//! An extra entry does little harm: it costs a request to the edge, or a push that was only queued counts as
+//! sent. With a missing entry, the leader could settle a push as unsent while the terminal is reading it.
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet};
 
@@ -17,7 +19,6 @@ pub struct Handed {
 }
 
 impl Handed {
-    /// Records that `push` was handed to `terminals`.
     pub fn add(&mut self, push: PushId, terminals: &TerminalSet) {
         if !terminals.is_empty() {
             let handed = self.pushes.get_or_insert_with(push, TerminalSet::new);
@@ -54,7 +55,6 @@ impl Handed {
         self.pushes.get(push).cloned().unwrap_or_default()
     }
 
-    /// Returns whether `no` may hold `push`.
     pub fn holds(&self, push: PushId, no: TerminalNo) -> bool {
         self.pushes.get(push).is_some_and(|handed| handed.contains(no))
     }
@@ -64,12 +64,10 @@ impl Handed {
         self.pushes.iter_from(PushId(0))
     }
 
-    /// Like [`Self::iter`], for the pushes after `push`.
     pub fn iter_after(&self, push: PushId) -> impl Iterator<Item = (PushId, &TerminalSet)> {
         self.pushes.iter_from(push).filter(move |(id, _)| *id > push)
     }
 
-    /// Returns up to `limit` pushes after `push`, in order.
     pub fn after(&self, push: PushId, limit: usize) -> Vec<PushId> {
         self.iter_after(push).map(|(id, _)| id).take(limit).collect()
     }
@@ -84,7 +82,6 @@ impl Handed {
         self.deliveries
     }
 
-    /// Returns whether no push is in flight.
     pub fn is_empty(&self) -> bool {
         self.pushes.is_empty()
     }

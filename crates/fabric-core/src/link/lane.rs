@@ -3,15 +3,18 @@
 
 use std::collections::VecDeque;
 
-/// How many refused sequence numbers of a lane the tables remember. An edge sends no publish further than this ahead of
-/// its oldest unanswered one, because on a new link it would take a forgotten refusal for a success. Apply depends on
-/// this.
+/// How many refusals of a lane the tables remember. Apply depends on this value.
+///
+/// An edge sends no publish further than this ahead of its oldest unanswered one. Otherwise the tables could
+/// forget that the oldest was refused, and the next link would report it as accepted.
 pub const REFUSALS_REMEMBERED: usize = 1_024;
-/// The most `Bind` requests and subscription changes that an edge keeps unanswered. From level 9, the tables remember
-/// refusals for this many of the `Session` lane's latest sequence numbers. Apply depends on this.
+/// The most `Bind` requests and subscription changes that an edge keeps while it waits for replies. From
+/// level 9, the tables remember the refusals among this many of the `Session` lane's latest commands. Apply
+/// depends on this value.
 pub const SESSION_REQUESTS_MAX: usize = 256 * 1024;
 
-/// A queue of commands, numbered from 1 without gaps, sent in order, and resent on each new link until answered.
+/// A queue of commands, numbered from 1 without gaps and sent in order. Each new link resends a command until
+/// it is *answered*, that is, until the leader's response has arrived.
 ///
 /// `first <= sent + 1 <= first + kept.len()`: the commands before `first` are answered, and those after `sent` have not
 /// been sent on the current link. Responses may arrive out of order. An answered command leaves an empty slot until all
@@ -25,7 +28,6 @@ pub struct Lane<T> {
 }
 
 impl<T> Lane<T> {
-    /// Creates an empty lane that keeps at most `kept_max` commands.
     pub fn new(kept_max: usize) -> Self {
         Self { kept: VecDeque::new(), first: 1, sent: 0, kept_max }
     }
@@ -104,7 +106,6 @@ impl<T> Lane<T> {
         self.kept.iter().flatten()
     }
 
-    /// Like [`Self::iter`], with mutable references.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.kept.iter_mut().flatten()
     }
@@ -114,7 +115,6 @@ impl<T> Lane<T> {
         self.kept.len()
     }
 
-    /// Returns whether all commands are answered.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }

@@ -11,9 +11,10 @@ const ANSWERS_MAX: usize = 8;
 /// An estimate of the leader's clock that is never behind the real one. So no push is delivered after its expiry (I3),
 /// even if the process was paused while the frame waited in its socket.
 ///
-/// The leader reads its clock between the edge's request and the response, so the reported time is an upper bound on
-/// its clock when the request was sent. The estimate uses the tightest of the recent bounds. A response that was
-/// delayed, for example by a process pause, only gives a looser one.
+/// The leader reads its clock after the edge has sent its request. The reported time is therefore an upper
+/// bound on what the leader's clock showed when the request was sent. The estimate uses the tightest of the
+/// recent bounds. A delayed request only gives a looser bound, and a delayed response does not affect the
+/// bound.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderClock {
     /// Upper bounds on how far the leader's clock is ahead of the edge's, oldest first.
@@ -61,7 +62,7 @@ mod tests {
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_600));
         clock.answered(EdgeMs(600), LeaderMs(1_000_610));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
-        // A process pause of four seconds does not change the estimate.
+        // A request that took four seconds to reach the leader does not change the estimate.
         clock.answered(EdgeMs(1_000), LeaderMs(1_005_000));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
     }

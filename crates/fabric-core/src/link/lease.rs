@@ -7,8 +7,9 @@ use cluster_proto::EdgeMs;
 /// The most unanswered heartbeats that are remembered. This is far more than are sent during one lease.
 const UNANSWERED_MAX: usize = 128;
 
-/// A lease that starts when the last answered heartbeat was *sent*. The leader counts from when it *received* that
-/// heartbeat, so it always waits longer. Times come from a clock that keeps running while the machine is suspended.
+/// A lease that runs from when the edge *sent* the last heartbeat that got a response. The leader counts from
+/// when it *received* that heartbeat, so the lease always ends at the edge first. Times come from a clock
+/// that keeps running while the machine is suspended.
 #[derive(Clone, Debug, Default)]
 pub struct Lease {
     lease_ms: u64,
@@ -34,7 +35,8 @@ impl Lease {
         self.next_nonce
     }
 
-    /// Renews the lease, and returns when the answered heartbeat was sent. Returns `None` for an unknown nonce.
+    /// Renews the lease after the response to heartbeat `nonce`, and returns when that heartbeat was sent.
+    /// Returns `None` for an unknown nonce.
     pub fn answered(&mut self, nonce: u64) -> Option<EdgeMs> {
         while let Some(&(oldest, sent_at)) = self.unanswered.front() {
             if oldest > nonce {
@@ -49,17 +51,14 @@ impl Lease {
         None
     }
 
-    /// Returns the number of unanswered heartbeats.
     pub fn unanswered(&self) -> usize {
         self.unanswered.len()
     }
 
-    /// Returns when the lease ends.
     pub fn until_ms(&self) -> EdgeMs {
         self.until_ms
     }
 
-    /// Returns whether the lease is valid at `now_ms`.
     pub fn is_valid(&self, now_ms: EdgeMs) -> bool {
         now_ms < self.until_ms
     }

@@ -11,24 +11,26 @@ use smallvec::SmallVec;
 
 use super::{lane::Lane, push_map::PushMap};
 
-/// The most batches in flight. Meanwhile, receipts collect in the open batch. With two, an awaited batch
-/// ([`Outbox::hurry`]) need not wait for the commit of the previous one.
+/// The most batches that are sent and not committed. Further receipts collect in the open batch. With two, an
+/// urgent batch ([`Outbox::hurry`]) need not wait for the commit of the previous one.
 const IN_FLIGHT_MAX: u64 = 2;
-/// After a batch that was not full, receipts are collected for this many times the duration of the last commit. A batch
-/// costs the leader, the log and every control node the same whatever its size. So an idle leader gets receipts at
-/// once, and a busy one gets fewer batches (measured: a push reached 100,000 terminals in 4 s instead of 6).
+/// After a batch that was not full, receipts are collected for this many times the duration of the last
+/// commit. An idle leader thus gets receipts at once, and a busy one gets fewer, larger batches. This helps
+/// because much of a batch's cost does not depend on its size (measured: a push reached 100,000 terminals in
+/// 4 s instead of 6).
 const GATHER: u64 = 10;
 /// The maximum time that receipts are collected for a batch. They are sent at once if a connection begins, ends or
 /// waits for them.
 const GATHER_MS_MAX: u64 = 250;
-/// The time that receipts are collected for when the duration of a commit cannot be measured, because the leader may
-/// have delayed the batch on purpose (`Receipts::may_wait`).
+/// The time to collect receipts if a commit was too quick to measure. The leader may delay a small batch on
+/// purpose (`Receipts::may_wait`), which hides the commit's real duration.
 const GATHER_MS_LIGHT: u64 = 30;
-/// A batch with this many receipts of shares is sent at once, because their pushes still fill the shares' backlogs.
+/// A batch with this many receipts of shares is sent at once. Until the commit, their pushes count against
+/// the limits on the shares' backlogs.
 const SHARE_RECEIPTS_MAX: usize = 512;
 /// The approximate size in bytes at which the open batch is closed: an eighth of the largest frame.
 const BATCH_LEN_MAX: usize = 1024 * 1024;
-/// The most bytes that a (push, outcome) pair, a terminal and a step each add to a batch.
+/// The most bytes that one (push, outcome) pair adds to a batch.
 const ITEM_LEN: usize = 32;
 const TERMINAL_LEN: usize = 10;
 const STEP_LEN: usize = 40;
@@ -78,7 +80,7 @@ impl Default for Outbox {
 }
 
 impl Outbox {
-    /// Keeps the outcome of a terminal until it is committed.
+    /// Adds a terminal's receipt to the open batch.
     pub fn add(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         let outcomes = self.open.get_or_insert_with(push, SmallVec::new);
         let at = outcomes.binary_search_by_key(&outcome, |(outcome, _)| *outcome).unwrap_or_else(|at| {
@@ -93,7 +95,8 @@ impl Outbox {
         }
     }
 
-    /// Like [`Self::add`], for a share. A returned push is sent at once, because another member waits for it.
+    /// Like [`Self::add`], for a share. A receipt that says "not written" is sent at once, so that the leader
+    /// can give the push to another member.
     pub fn add_of_share(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
         self.open_share_receipts += 1;
         self.add(push, outcome, share);
@@ -102,9 +105,11 @@ impl Outbox {
         }
     }
 
-    /// Adds a step of a QoS 2 exchange, and returns the sequence number of its batch. The steps that begin the copies
-    /// of one push stay in one batch, because a resumed session could not distinguish an exchange that was never
-    /// recorded from a finished one.
+    /// Adds a step of a QoS 2 exchange, and returns the sequence number of its batch.
+    ///
+    /// A terminal may get several copies of a push, one per Subscription Identifier. The steps that begin
+    /// these copies stay in one batch, so they are committed together. Otherwise a resumed session could take
+    /// a copy whose step was never committed for one that is finished.
     pub fn add_step(&mut self, step: ExchangeStep) -> u64 {
         let is_copy = |last: &ExchangeStep| {
             let (last, step) = (last.without_identifier(), step.without_identifier());
@@ -121,7 +126,8 @@ impl Outbox {
         seq
     }
 
-    /// Marks all receipts so far as awaited, so that the open batch is sent as soon as there is room for it.
+    /// Records that something waits for the commit of all receipts so far. The open batch is then sent as
+    /// soon as [`IN_FLIGHT_MAX`] allows.
     pub fn hurry(&mut self) {
         self.hurry_upto(self.covering_seq());
     }
@@ -134,8 +140,9 @@ impl Outbox {
         }
     }
 
-    /// Returns the sequence number to send in `AwaitReceipts`: that of the last awaited batch, if the leader might
-    /// otherwise delay the commit of that batch or an earlier one. Each number is returned once per link.
+    /// Returns the sequence number to send in `AwaitReceipts`, which tells the leader not to delay the
+    /// batches up to it. Returns `None` if nothing waits for a batch that the leader might delay. Each number
+    /// is returned once per link.
     pub fn take_awaited(&mut self) -> Option<u64> {
         let unannounced = self.announced + 1..=self.awaited;
         self.closed.iter().find(|batch| unannounced.contains(&batch.seq) && batch.may_wait())?;
@@ -206,7 +213,8 @@ impl Outbox {
         }
     }
 
-    /// Returns the sequence number that covers everything added so far.
+    /// Returns the sequence number of the newest batch, even if it is still open. Its commit covers
+    /// everything added so far.
     pub fn covering_seq(&self) -> u64 {
         self.closed.last_seq() + u64::from(self.has_open())
     }
@@ -216,7 +224,6 @@ impl Outbox {
         self.closed.last_seq() - self.closed.len() as u64
     }
 
-    /// Returns whether everything is committed.
     pub fn is_empty(&self) -> bool {
         !self.has_open() && self.closed.is_empty()
     }
@@ -226,9 +233,11 @@ impl Outbox {
         self.closed.len() + usize::from(self.has_open())
     }
 
-    /// Returns the terminals with uncommitted receipts, per push. The leader must treat these pushes as in flight.
-    /// `Outcome::Returned` is left out: the leader assigns such a push again, and then ignores the receipt because of
-    /// its outdated assignment number.
+    /// Returns the terminals with uncommitted receipts, per push. The leader must treat these pushes as in
+    /// flight.
+    ///
+    /// A share's push with `Outcome::Returned` is left out, so that the leader assigns it to a member again.
+    /// When that receipt arrives later, it has the old assignment number and the leader ignores it.
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();
         let open = self.open_receipts();

@@ -1,10 +1,11 @@
 //! Paces a drain or rebalance: how many terminals may be disconnected, and to which edges they are redirected.
 //!
-//! No more terminals are between edges at one time than the other edges bound in the last second. A terminal thus waits
-//! about a second however slow those edges are, and the pace grows with every round while they keep up.
+//! A terminal is *between edges* from its disconnect until another edge binds it. The number of such
+//! terminals is limited to what the other edges bound in the last second. So a terminal waits about a second
+//! however slow those edges are, and the pace grows while they keep up.
 //!
-//! Most terminals pause before they reconnect. That pause says nothing about the edges, so it is measured on the first
-//! terminals to leave and added to that second.
+//! Most terminals pause before they reconnect, which must not be mistaken for slow edges. The pause is
+//! measured on the first terminals that leave, and is added to the one second.
 
 use std::collections::VecDeque;
 
@@ -38,8 +39,8 @@ pub struct Pace {
 enum Pause {
     #[default]
     Unknown,
-    /// The pause is being measured from the first round of disconnects, until half as many terminals have arrived as
-    /// that round disconnected. `awaited` is the number still missing.
+    /// The measurement began with the first round of disconnects. It ends when half as many terminals have
+    /// arrived as that round disconnected. `awaited` is the number still missing.
     Measuring {
         since_ms: u64,
         awaited: u64,
@@ -67,7 +68,6 @@ impl Pace {
         if self.has_given_up { AT_ONCE } else { FIRST }.saturating_sub(self.away())
     }
 
-    /// Returns the number of terminals that are between edges.
     pub fn away(&self) -> u64 {
         self.away.sum()
     }
@@ -120,7 +120,6 @@ impl Counts {
     }
 }
 
-/// The occupancy of an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
     /// The number of terminals that are bound to the edge.
@@ -130,7 +129,6 @@ pub struct Load {
 }
 
 impl Load {
-    /// Returns how many more terminals fit.
     pub fn room(self) -> u64 {
         self.places.saturating_sub(self.terminals)
     }

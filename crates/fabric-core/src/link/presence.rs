@@ -1,21 +1,19 @@
 //! The leader's record of which terminal is connected to which edge. A new leader rebuilds it from the edges' resumes.
 //!
-//! Terminals with a number are stored in the pages of a dense array, so a binding takes 40 bytes and a lookup two index
-//! operations. Clients without a number (anonymous, with nothing replicated) are looked up by id.
+//! Terminals with a number are stored in the pages of a dense array, so a binding takes 40 bytes and a lookup
+//! two index operations. Clients without a number (anonymous, with nothing replicated) are looked up by
+//! client id; the code calls them *named*.
 //!
-//! Each binding belongs to a generation of its edge. All bindings of a generation end at once when it is declared void,
-//! however many they are, and [`Presence::sweep`] frees their memory later.
+//! Each binding belongs to a *generation* of its edge. Declaring a generation *void* ends all its bindings
+//! without visiting them, and [`Presence::sweep`] frees their memory later.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::{AppId, Epoch, NodeId, TerminalId, TerminalNo};
 
-/// The record of which edge serves a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Binding {
-    /// The terminal's app.
     pub app: AppId,
-    /// The edge that serves the terminal.
     pub edge: NodeId,
     /// The binding's version. The higher epoch wins (I6).
     pub epoch: Epoch,
@@ -23,10 +21,8 @@ pub struct Binding {
     pub live: bool,
 }
 
-/// The client to which a binding belongs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
-    /// A terminal with a number.
     Numbered(TerminalNo),
     /// A client without a number, identified by its app and id.
     Named(AppId, TerminalId),
@@ -66,7 +62,6 @@ struct AtEdge {
     counts: BTreeMap<(u64, AppId), u64>,
 }
 
-/// The bindings of all connected clients.
 #[derive(Debug, Default)]
 pub struct Presence {
     /// The bindings of terminals with a number, keyed by that number divided by `PAGE_LEN`. A page exists while it
@@ -75,13 +70,13 @@ pub struct Presence {
     named: BTreeMap<Name, Entry>,
     /// The number of bindings of each app that has any.
     by_app: BTreeMap<AppId, u64>,
-    /// The edges that have bindings.
     by_edge: BTreeMap<NodeId, AtEdge>,
     last_generation: u64,
     /// The generations whose bindings have ended, each with the number of its entries that are still stored.
     void: BTreeMap<u64, u64>,
-    /// The key in `pages` at which the next call of `sweep` starts. `next_name` is the same for `named`.
+    /// The key in `pages` at which the next call of `sweep` starts.
     next_page: u32,
+    /// The key in `named` at which the next call of `sweep` starts.
     next_name: Option<Name>,
 }
 
@@ -91,7 +86,6 @@ impl Presence {
         &self.by_app
     }
 
-    /// Returns the number of bindings of an app.
     pub fn connected(&self, app: AppId) -> u64 {
         self.by_app.get(&app).copied().unwrap_or(0)
     }
@@ -101,8 +95,8 @@ impl Presence {
         self.by_edge.get(&edge).map_or(0, |at| at.counts.values().sum())
     }
 
-    /// Returns up to `limit` bindings of an app, from a bounded number of pages. It may return none although the app
-    /// has some, until [`Self::sweep`] has freed the app's ended bindings.
+    /// Returns up to `limit` bindings of an app, from a bounded number of pages. If those pages hold only
+    /// ended bindings, the result may be empty although the app has others. Call again after [`Self::sweep`].
     pub fn of_app(&self, app: AppId, limit: usize) -> Vec<(Who, Binding)> {
         let named = self.named_from(app, None).map(|(id, binding)| (Who::Named(app, id.clone()), *binding));
         let pages = self.pages.iter().filter(|(_, page)| page.used.contains_key(&app));
@@ -166,12 +160,10 @@ impl Presence {
         (found, None)
     }
 
-    /// Returns the binding of `who`, if it is connected.
     pub fn get(&self, who: &Who) -> Option<&Binding> {
         self.valid(self.entry(who)?)
     }
 
-    /// Returns the binding of a terminal with a number.
     pub fn numbered(&self, no: TerminalNo) -> Option<&Binding> {
         self.valid(self.pages.get(&page_of(no))?.slots[slot(no)].as_ref()?)
     }
@@ -227,9 +219,9 @@ impl Presence {
         })
     }
 
-    /// Moves the binding of a client from its id to the temporary number `no`, which it has just been given. Returns
-    /// `false` if the client has no binding, or if `no` has one with a higher epoch, in which case the client's is
-    /// dropped.
+    /// Moves a client's binding from its id to `no`, the number that it has just been given. Returns `false`
+    /// if the client has no binding. If `no` has a binding with a higher epoch, drops the client's binding
+    /// and returns `false`.
     pub fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let Some(entry) = self.named.remove(&(app, terminal.clone())) else { return false };
         let is_moved =
@@ -293,7 +285,7 @@ impl Presence {
         self.named.len() + numbered as usize
     }
 
-    /// Counts the bindings of terminals with a number. This reads all clients without one.
+    /// Counts the bindings of terminals with a number. The cost is linear in the clients without a number.
     pub fn count_numbered(&self) -> u64 {
         let named = self.named.values().filter(|entry| self.valid(entry).is_some()).count();
         self.by_app.values().sum::<u64>() - named as u64

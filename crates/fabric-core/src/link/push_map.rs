@@ -30,29 +30,24 @@ impl<T> Default for PushMap<T> {
 }
 
 impl<T> PushMap<T> {
-    /// Returns the number of pushes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns whether the map has no push.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Returns the value of a push.
     pub fn get(&self, push: PushId) -> Option<&T> {
         let page = self.pages.get(&(push.0 / PAGE_LEN))?;
         page.values.get(page.search(push).ok()?)
     }
 
-    /// Like [`Self::get`], for changing the value.
     pub fn get_mut(&mut self, push: PushId) -> Option<&mut T> {
         let page = self.pages.get_mut(&(push.0 / PAGE_LEN))?;
         page.values.get_mut(page.search(push).ok()?)
     }
 
-    /// Returns the value of a push, which `new` makes if there is none.
     pub fn get_or_insert_with(&mut self, push: PushId, new: impl FnOnce() -> T) -> &mut T {
         let page =
             self.pages.entry(push.0 / PAGE_LEN).or_insert(Page { present: 0, values: VecDeque::new() });
@@ -75,7 +70,7 @@ impl<T> PushMap<T> {
         let value = page.values.remove(at);
         match page.values.len() {
             0 => drop(entry.remove()),
-            // A push that stays for long must not keep the capacity of a whole page allocated.
+            // One long-lived push must not keep the memory for 64 values allocated.
             len if page.values.capacity() >= 16 * len => page.values.shrink_to_fit(),
             _ => {}
         }

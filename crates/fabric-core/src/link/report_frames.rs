@@ -1,4 +1,4 @@
-//! Splits what an edge reports to the leader into frames: its Resume, and changes of its filters.
+//! Splits an edge's resume, and the later changes of its filters, into frames.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use cluster_proto::{
     link::{BindingReport, EdgeControl, FilterDelta, HeldForShare},
 };
 
-/// The most items per frame. Even with names of full length, such a frame is far below the size limit.
+/// The most items per frame. Even with the longest ids and filters, a frame stays far below the size limit.
 const FRAME_ITEMS_MAX: usize = 1_000;
 /// The size of terminal sets, in bytes, at which a frame is full.
 const RESUME_SETS_LEN_MAX: usize = 1024 * 1024;
 
-/// Returns the frames of a whole Resume, in order.
+/// Returns all frames of a resume, in order.
 pub(super) fn resume(
     bindings: Vec<BindingReport>,
     all_filters: FilterDelta,

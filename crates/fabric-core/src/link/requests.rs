@@ -11,7 +11,8 @@ use cluster_proto::{
     },
 };
 
-/// The most subscriptions that are buffered ahead of a `Bound` (I10). A leader sends fewer: the `Bound` has the rest.
+/// The most subscriptions that are buffered for a `Bound` that has yet to arrive (I10). A correct leader
+/// stays below this, because the `Bound` itself carries some of the session's subscriptions.
 pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(Level::NEWEST);
 
 /// While this many requests are unanswered, further ones are collected and sent together. Each packet and each log
@@ -20,16 +21,17 @@ const BUSY_FROM: usize = 16;
 /// The number of collected requests at which they are sent without waiting for more.
 const BATCH_MAX: u64 = 256;
 
-/// The error for a reply whose parts hold more subscriptions than a session can have.
+/// The leader sent more subscriptions ahead of a `Bound` than a session can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyParts;
 
-/// The unanswered session requests, which a new link resends in their original order. `Subscribe` and `Unsubscribe` are
-/// also numbered in the `Session` lane. Some requests, such as reads, are not kept: their senders retry.
+/// The session requests that have no reply yet. Binds, unbinds and subscription changes are *kept*: a new
+/// link resends them in their original order. The senders of other requests, such as reads, retry themselves.
+/// `Subscribe` and `Unsubscribe` are also numbered in the `Session` lane.
 #[derive(Clone, Debug)]
 pub struct Requests {
     kept: BTreeMap<u64, SessionRequestBody>,
-    /// The requests on this link that are not kept, but whose replies are passed on to the caller.
+    /// The requests on this link that are not kept, but whose replies the caller expects.
     heard: BTreeSet<u64>,
     /// The binds that were sent on this link and then abandoned. The caller ends the binding when the reply arrives.
     given_up: BTreeSet<u64>,
@@ -47,7 +49,6 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Creates an empty queue that keeps at most `kept_max` binds and subscription changes.
     pub fn new(kept_max: usize) -> Self {
         Self {
             kept: BTreeMap::new(),
@@ -97,7 +98,8 @@ impl Requests {
         self.next_request - 1
     }
 
-    /// Assembles a reply that arrives in parts. Returns `None` if more parts follow.
+    /// Buffers a `Subscriptions` reply and returns `None`. Returns any other reply, after adding the buffered
+    /// subscriptions if it is a `Bound` or `Rebound`.
     pub fn whole(&mut self, mut body: SessionReplyBody) -> Result<Option<SessionReplyBody>, TooManyParts> {
         match &mut body {
             SessionReplyBody::Subscriptions(part) => {
@@ -115,8 +117,9 @@ impl Requests {
         Ok(Some(body))
     }
 
-    /// Returns the `Unbind` to send after the refusal of `request`, if that is a `Bind` with a persistent session or a
-    /// will. An earlier attempt of the same `Bind` may have opened the session.
+    /// Returns the `Unbind` to send if the refused `request` is a `Bind` with a persistent session or a will.
+    /// The same `Bind` may have succeeded on an earlier link, and left the session attached to this
+    /// connection.
     pub fn end_of_refused(&self, request: u64) -> Option<Unbind> {
         let bind = self.kept.get(&request)?.bind()?;
         (bind.session_expiry_s > 0 || bind.will.is_some()).then(|| end_of(bind))
@@ -134,8 +137,7 @@ impl Requests {
         self.held.push_back((request, receipts_seq));
     }
 
-    /// Returns whether there are unsent requests that should wait for more, because the leader is busy with earlier
-    /// ones.
+    /// Returns whether the unsent requests should wait to form a larger batch, because the leader is busy.
     pub fn is_collecting(&self) -> bool {
         let last = self.kept.last_key_value().map_or(0, |(last, _)| *last);
         (1..BATCH_MAX).contains(&last.saturating_sub(self.on_link_upto))
@@ -177,9 +179,11 @@ impl Requests {
         }
     }
 
-    /// Replaces an abandoned `Bind` that was already sent with an `Unbind`. Resending the `Bind` could take over a
-    /// newer connection of the terminal. Dropping it is not enough, because it may have attached the session to its own
-    /// connection; if it has not, the `Unbind` has no effect.
+    /// Replaces an abandoned `Bind` that was already sent with an `Unbind`.
+    ///
+    /// Resending the `Bind` could take over a newer connection of the terminal. Dropping it is not enough,
+    /// because the leader may have attached the session to the ended connection. If the leader has not, the
+    /// `Unbind` has no effect.
     fn end_instead(&mut self, request: u64) {
         if let Some(body) = self.kept.get_mut(&request)
             && let Some(bind) = body.bind()
@@ -199,19 +203,17 @@ impl Requests {
         requests
     }
 
-    /// Returns whether all kept requests are answered.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
 
-    /// Returns the number of kept requests.
     pub fn len(&self) -> usize {
         self.kept.len()
     }
 }
 
-/// Returns the `Unbind` for a connection that never received its `Bound`. It has no epoch, and no accepted will
-/// ([MQTT-3.1.2-7]).
+/// Returns the `Unbind` for a connection that never received its `Bound`, and so has no epoch. The will is
+/// discarded, because the CONNECT was not accepted ([MQTT-3.1.2-7]).
 fn end_of(bind: &Bind) -> Unbind {
     Unbind {
         app: bind.app,
@@ -239,8 +241,9 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     )
 }
 
-/// Returns whether a request must wait for the commit of the earlier receipts. Their pushes would otherwise be dropped
-/// with a session or share that ends, or be sent again on the terminal's next connection.
+/// Returns whether a request must wait for the commit of the earlier receipts. If the request ends a session
+/// or share first, acknowledged pushes would count as dropped. If the session persists, its next connection
+/// would receive them again.
 pub(super) fn follows_receipts(body: &SessionRequestBody) -> bool {
     matches!(body, SessionRequestBody::Unbind(_) | SessionRequestBody::Unsubscribe(_))
 }

@@ -10,16 +10,20 @@
 //!        └───────────────────────── returned
 //! ```
 //!
-//! A share is owed pushes like a terminal, and the tables record which. This module holds only what the tables lack:
-//! the connected members, the pushes that each holds, and how far the share's owed pushes have been read. A share with
-//! no connected member and no held push is forgotten; the next member to join finds everything in the tables.
+//! A share is owed pushes like a terminal, and the tables record which. A member *holds* a push from when the
+//! leader gives it the push until the receipt is committed. A push is *returned* if it came back without a
+//! final outcome, and waits to be given again.
+//!
+//! This module keeps only what the tables lack: the connected members, the held and returned pushes, and how
+//! far the owed pushes have been read. A share with no connected member and no held push is forgotten; the
+//! next member to join finds everything in the tables.
 //!
 //! A QoS 2 delivery that has begun stays with its member as long as the session exists ([MQTT-4.8.2-4]), and ends with
 //! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
-//! Memory is bounded (I10). A member's window limits what it holds across all its shares, in addition to the
-//! pushes that its session resumes, and every returned push was held before. Pushes for which no member has room stay
-//! in the tables.
+//! Memory is bounded (I10). A member's window limits what it is given across all its shares; only the
+//! deliveries that its session resumes come on top. Every returned push was held before. Pushes for which no
+//! member has room stay in the tables.
 
 mod window;
 
@@ -48,8 +52,9 @@ pub struct ShareTurns {
     paused: BTreeSet<TerminalNo>,
     /// The members that `end_period` must visit: their window may shrink, or they hold more than it allows.
     busy: BTreeSet<TerminalNo>,
-    /// Pushes up to this id are not given yet, because an edge that has not resumed may hold them. Later pushes
-    /// overtake them, which shared subscriptions allow ([MQTT-4.6.0-6]).
+    /// Pushes up to this id are not given to members yet: an earlier leader may have given them to a member
+    /// whose edge has not resumed. Later pushes overtake them, which shared subscriptions allow
+    /// ([MQTT-4.6.0-6]).
     unreported: PushId,
 }
 
@@ -62,7 +67,8 @@ struct Share {
     /// The member that was served last, after which the round-robin continues.
     last: TerminalNo,
     held: BTreeMap<PushId, HeldPush>,
-    /// The pushes that came back from a member, which are given first, each with whether it may have been written.
+    /// The pushes that came back from a member, and are given out before all others. The value says whether a
+    /// member may have received the push.
     returned: BTreeMap<PushId, bool>,
     /// The push up to which the share's owed pushes have been read from the tables.
     after: PushId,
@@ -78,8 +84,8 @@ struct HeldPush {
     begun: bool,
     /// Whether a member may have received the push before.
     dup: bool,
-    /// The number of this assignment. Only a receipt with this number returns the push; any other receipt that says
-    /// "not written" is about an earlier assignment.
+    /// The number that the leader sent with the push. A "not written" receipt with another number is about an
+    /// earlier time that the push was given out, and does not return it.
     assignment: Option<Assignment>,
     place: Place,
 }
@@ -116,10 +122,8 @@ impl Member {
     }
 }
 
-/// The result of giving a push to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Given {
-    /// The member that gets the push.
     pub member: TerminalNo,
     /// The QoS that the member's subscription was granted.
     pub granted: Qos,
@@ -144,29 +148,25 @@ pub enum Want {
 }
 
 impl ShareTurns {
-    /// Returns the state of a new leader, whose predecessors may have given the pushes up to `inherited`.
+    /// Creates the state of a new leader. Earlier leaders may have given out the pushes up to `inherited`, so
+    /// these wait for [`Self::set_whole`].
     pub fn after(inherited: PushId) -> Self {
         Self { unreported: inherited, ..Self::default() }
     }
-
-    // ------------------------------------------------------------ membership
 
     /// Returns the numbers of all shares that have a connected member or a held push.
     pub fn numbers(&self) -> &TerminalSet {
         &self.numbers
     }
 
-    /// Returns whether a member of `share` is connected.
     pub fn is_online(&self, share: TerminalNo) -> bool {
         self.shares.get(&share).is_some_and(|share| !share.members.is_empty())
     }
 
-    /// Returns the shares of a connected member.
     pub fn shares_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
         self.members.get(&member).map(|m| m.shares.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// Returns whether `no` is a connected member of a share, or holds a push.
     pub fn is_member(&self, no: TerminalNo) -> bool {
         self.members.contains_key(&no)
     }
@@ -176,15 +176,16 @@ impl ShareTurns {
         self.members.keys().copied()
     }
 
-    /// Records that every edge has reported what its members hold, so that inherited pushes may be given too.
+    /// Records that every edge has reported what its members hold. The pushes from before this leader's term
+    /// may now be given out too.
     pub fn set_whole(&mut self) {
         if std::mem::take(&mut self.unreported) > PushId(0) {
             self.read_again_from(PushId(1));
         }
     }
 
-    /// Adds a connected member to `share`, and returns whether it is the first. If so, the caller must call `claim` for
-    /// the QoS 2 deliveries that disconnected members have begun.
+    /// Adds a connected member to `share`, and returns whether no other member was connected. In that case,
+    /// the caller must call `claim` for the QoS 2 deliveries that disconnected members have begun.
     pub fn join(&mut self, share: TerminalNo, member: TerminalNo, granted: Qos) -> bool {
         let is_first = !self.is_online(share);
         self.share_mut(share).members.insert(member, granted);
@@ -193,8 +194,9 @@ impl ShareTurns {
         is_first
     }
 
-    /// Removes a connected member from `share`, and returns the pushes that it holds for that share. It keeps them
-    /// until their receipts arrive ([MQTT-3.10.4-3]), and the caller may reclaim those that are not written yet.
+    /// Removes a connected member from `share`, and returns the pushes that it holds for that share. The
+    /// member keeps them until their receipts arrive ([MQTT-3.10.4-3]). The caller may ask the edge to give
+    /// back those that are not written yet.
     pub fn leave(&mut self, share: TerminalNo, member: TerminalNo) -> Vec<PushId> {
         if let Some(m) = self.members.get_mut(&member) {
             m.shares.remove(&share);
@@ -245,8 +247,8 @@ impl ShareTurns {
         }
     }
 
-    /// Gives all of a member's pushes back, even begun ones, because its next connection is being bound. The caller
-    /// must then claim the pushes that the session resumes.
+    /// Gives all of a member's pushes back to their shares, even those whose QoS 2 exchange has begun. Call
+    /// this when the member's next connection is bound, and then `claim` the pushes that its session resumes.
     pub fn take_back(&mut self, member: TerminalNo) {
         if let Some(m) = self.members.get(&member) {
             for (push, share) in &m.held {
@@ -258,7 +260,8 @@ impl ShareTurns {
         self.gone(member);
     }
 
-    /// Gives back each push of a connected member for which `has(push, share)` is false.
+    /// Applies an edge's report of what `member` really holds: each push for which `has(push, share)` is
+    /// false goes back to its share, unless its QoS 2 exchange has begun.
     pub fn has_only(&mut self, member: TerminalNo, has: impl Fn(PushId, TerminalNo) -> bool) {
         let Some(m) = self.members.get(&member) else { return };
         for (push, share) in m.held.clone() {
@@ -273,8 +276,9 @@ impl ShareTurns {
         self.members.get(&member).into_iter().flat_map(|m| m.held.iter().copied())
     }
 
-    /// Returns the pushes that a member holds with a QoS 2 grant and no committed exchange, as (push, share). If its
-    /// session records no exchanges, those that were written have begun nevertheless.
+    /// Returns the pushes that a member holds with QoS 2 granted, but whose exchange has no committed start,
+    /// as (push, share). Some may have been written all the same, because not every session logs its
+    /// exchanges.
     pub fn held_with_qos_2(&self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
         let Some(m) = self.members.get(&member) else { return Vec::new() };
         let is_meant = |(push, share): &&(PushId, TerminalNo)| {
@@ -284,8 +288,9 @@ impl ShareTurns {
         m.held.iter().filter(is_meant).copied().collect()
     }
 
-    /// Records the share itself as the holder of `push`, instead of the member. No member is then given the push while
-    /// its outcome is unknown, and a new connection can use the member's number.
+    /// Parks `push` while it is unknown whether its member received it, by recording the share itself as the
+    /// member that holds it. No other member is given the push, and the member's next connection does not
+    /// inherit it.
     pub fn hold_in_place(&mut self, share: TerminalNo, push: PushId) {
         if let Some(held) = self.unhold(share, push) {
             self.hold(share, push, HeldPush { member: share, place: Place::Taken, ..held });
@@ -305,7 +310,8 @@ impl ShareTurns {
         held
     }
 
-    /// Returns the holders that are not connected members of any share, each with its pushes as (push, share).
+    /// Returns each terminal that holds pushes but is not a connected member of any share, with its pushes as
+    /// (push, share). This includes the shares that [`Self::hold_in_place`] has recorded.
     pub fn absent(&self) -> Vec<(TerminalNo, Vec<(PushId, TerminalNo)>)> {
         let absent = self.members.iter().filter(|(_, m)| m.shares.is_empty() && !m.held.is_empty());
         absent.map(|(no, m)| (*no, m.held.iter().copied().collect())).collect()
@@ -329,8 +335,6 @@ impl ShareTurns {
         }
     }
 
-    // ------------------------------------------------------------ assignment
-
     /// Gives a newly dispatched push to a member. Returns `None` if it must wait for room or for earlier pushes.
     pub fn arrived(&mut self, share: TerminalNo, push: PushId) -> Option<Given> {
         let s = self.shares.get_mut(&share)?;
@@ -347,7 +351,6 @@ impl ShareTurns {
         std::mem::take(&mut self.ready)
     }
 
-    /// Marks `share` as ready, so that the next `take_ready` returns it.
     pub fn set_ready(&mut self, share: TerminalNo) {
         self.ready.insert(share);
     }
@@ -364,7 +367,6 @@ impl ShareTurns {
         }
     }
 
-    /// Returns whether some member may be given a push.
     pub fn has_room(&self, share: TerminalNo) -> bool {
         self.shares.get(&share).is_some_and(|share| !share.open.is_empty())
     }
@@ -392,7 +394,6 @@ impl ShareTurns {
         }
     }
 
-    /// Forgets a returned push that is not owed any more.
     pub fn drop_returned(&mut self, share: TerminalNo, push: PushId) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.returned.remove(&push);
@@ -426,7 +427,8 @@ impl ShareTurns {
             || s.first_returned(self.unreported).is_some_and(|push| push <= upto)
     }
 
-    /// Returns the next member in turn that is live or `ready`, for a message that is not stored.
+    /// Picks the member for a QoS 0 message that is not stored: the next in turn that is live, or for which
+    /// `ready` returns `true`. Windows are ignored.
     pub fn pick_live(&mut self, share: TerminalNo, ready: impl Fn(TerminalNo) -> bool) -> Option<TerminalNo> {
         let s = self.shares.get_mut(&share)?;
         let is_live = |no: &TerminalNo| self.members.get(no).is_some_and(|m| m.live) || ready(*no);
@@ -436,31 +438,28 @@ impl ShareTurns {
         Some(member)
     }
 
-    // ------------------------------------------------------------ held pushes and their outcomes
-
-    /// Returns the member that holds `push` for `share`.
     pub fn holder(&self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
         Some(self.shares.get(&share)?.held.get(&push)?.member)
     }
 
-    /// Sets the assignment number of a held push. Only a receipt with that number returns the push.
+    /// Sets the number that a "not written" receipt must have in order to return the held push.
     pub fn set_assignment(&mut self, share: TerminalNo, push: PushId, assignment: Option<Assignment>) {
         if let Some(held) = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push)) {
             held.assignment = assignment;
         }
     }
 
-    /// Returns the assignment with which a push is held, if it is numbered.
+    /// Returns the number from [`Self::set_assignment`], if the push is held and has one.
     pub fn assignment(&self, share: TerminalNo, push: PushId) -> Option<Assignment> {
         self.shares.get(&share)?.held.get(&push)?.assignment
     }
 
-    /// Returns whether an outcome that says "not written" is about an assignment that has ended.
+    /// Returns whether a "not written" outcome is about an earlier time that the push was given out.
     pub fn is_outdated(&self, share: TerminalNo, push: PushId, outcome: Outcome) -> bool {
         outcome != Outcome::returned(self.assignment(share, push))
     }
 
-    /// Returns whether `push` waits for another member, and no member has written it.
+    /// Returns whether `push` waits to be given out again, and no member has been sent it.
     pub fn is_unwritten(&self, share: TerminalNo, push: PushId) -> bool {
         self.shares.get(&share).is_some_and(|s| s.returned.get(&push) == Some(&false))
     }
@@ -510,9 +509,10 @@ impl ShareTurns {
         self.update_open(credit.member);
     }
 
-    /// Ends the period over which the members' acknowledgements are counted to size their windows. Returns the pushes
-    /// to reclaim: the newest ones of each member that holds more than its window, if another member has room. Each
-    /// push is listed only once.
+    /// Ends the period over which the members' acknowledgements are counted to size their windows.
+    ///
+    /// Returns the pushes that the leader should ask members to give back. These are the newest pushes of
+    /// each member that holds more than its window, if another member has room. No push is listed twice.
     pub fn end_period(&mut self) -> Vec<HeldForShare> {
         let mut reclaimed = Vec::new();
         for member in std::mem::take(&mut self.busy) {
@@ -549,7 +549,8 @@ impl ShareTurns {
         }
     }
 
-    /// Removes a push whose final receipt for `share` is committed, and returns its holder, if known.
+    /// Removes a push whose final receipt for `share` is committed, and returns the member that held it, if
+    /// any.
     pub fn settled(&mut self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
         self.shares.get_mut(&share)?.returned.remove(&push);
         let held = self.unhold(share, push);
@@ -574,14 +575,11 @@ impl ShareTurns {
         self.forget_if_idle(share);
     }
 
-    /// Lets all paused members be given pushes again.
     pub fn unpause(&mut self) {
         for member in std::mem::take(&mut self.paused) {
             self.update_open(member);
         }
     }
-
-    // ------------------------------------------------------------ internals
 
     fn share_mut(&mut self, share: TerminalNo) -> &mut Share {
         self.numbers.insert(share);
@@ -601,7 +599,8 @@ impl ShareTurns {
         }
     }
 
-    /// Removes a push from its holder, which frees a place in the holder's window and unpauses it.
+    /// Takes a push from the member that holds it. This frees a place in the member's window, and unpauses
+    /// the member.
     fn unhold(&mut self, share: TerminalNo, push: PushId) -> Option<HeldPush> {
         let held = self.shares.get_mut(&share)?.held.remove(&push)?;
         if let Some(m) = self.members.get_mut(&held.member) {
@@ -676,7 +675,6 @@ impl ShareTurns {
 }
 
 impl Share {
-    /// Creates a share that has read nothing from the tables yet.
     fn new() -> Self {
         Self {
             members: BTreeMap::new(),

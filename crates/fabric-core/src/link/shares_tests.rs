@@ -24,7 +24,7 @@ fn arrive(shared: &mut ShareTurns, push: u64) -> Option<TerminalNo> {
     shared.arrived(SHARE, PushId(push)).map(|given| given.member)
 }
 
-/// Gives the returned pushes again, and lists them as (push, member, dup).
+/// Gives out the pushes that came back from members, and lists them as (push, member, dup).
 fn give_again(shared: &mut ShareTurns) -> Vec<(u64, TerminalNo, bool)> {
     let mut given = Vec::new();
     while let Want::Again(push) = shared.wants(SHARE) {

@@ -1,11 +1,12 @@
-//! [`Unanswered`], a map for requests that are numbered in ascending order and mostly answered in that order.
+//! [`Unanswered`], a map for numbered requests whose responses arrive mostly in order.
 
 use std::collections::VecDeque;
 
 /// Values by request number. Neighbouring requests are neighbours in memory, which makes this several times cheaper
 /// than a hash map or a tree when thousands are under way.
 ///
-/// An answered request keeps its place until all earlier ones are answered, so every request must get an answer.
+/// A request's slot is freed only when all earlier requests have had their responses. So the caller must
+/// eventually call [`Self::answer`] for every request.
 #[derive(Debug)]
 pub struct Unanswered<T> {
     requests: VecDeque<(u64, Option<T>)>,
@@ -26,12 +27,11 @@ impl<T> Unanswered<T> {
         self.len += 1;
     }
 
-    /// Returns the value of a request that is not answered yet.
     pub fn get_mut(&mut self, number: u64) -> Option<&mut T> {
         self.place(number)?.as_mut()
     }
 
-    /// Removes a request, and returns its value unless it was answered before.
+    /// Removes a request and returns its value. Returns `None` if it is unknown or was already removed.
     pub fn answer(&mut self, number: u64) -> Option<T> {
         let value = self.place(number)?.take()?;
         self.len -= 1;
@@ -39,12 +39,10 @@ impl<T> Unanswered<T> {
         Some(value)
     }
 
-    /// Returns how many requests are not answered.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns whether all requests are answered.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

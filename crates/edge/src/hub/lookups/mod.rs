@@ -1,7 +1,8 @@
-//! Looks up metadata and recalls at the leader. An edge whose clients never ask for them sends nothing.
+//! Sends the lookups that clients need to the leader: metadata of pushes, recalls, profile changes and
+//! template values. An edge whose clients use none of these sends nothing.
 //!
-//! Metadata is not cached, because it also says whether the push has been recalled. The position in the sequence of
-//! recalls is kept across links, so that terminals that stay connected miss none.
+//! Metadata is not cached, because it also says whether the push has been recalled. The edge remembers across
+//! links how far it has read the recalls, so that terminals that stay connected miss none.
 
 mod profiles;
 mod queue;
@@ -36,6 +37,7 @@ pub(super) struct Lookups {
     pub(super) carried: Vec<(PushId, PushMetadata)>,
     pub(super) profiles: Profiles,
     pub(super) values: Values,
+    /// The unsent requests of terminals to check whether the pushes that they display are recalled.
     shown: Queue<ShownList>,
     /// The batches of unanswered lookups, in the order in which the leader responds.
     shown_under_way: VecDeque<Vec<ShownList>>,
@@ -107,7 +109,8 @@ impl Lookups {
             return;
         }
         let mut request = |lookup| link.machine.request(SessionRequestBody::Lookup(lookup));
-        // This goes first, so that the watch covers every recall that the other responses lack.
+        // Ask for recalls first. If a push is recalled after the leader has served one of the lookups below,
+        // this request then reports it.
         if !std::mem::replace(&mut watch.is_requested, true) {
             request(Lookup::Recalls(watch.after));
         }

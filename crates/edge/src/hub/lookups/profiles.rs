@@ -40,7 +40,8 @@ impl Profiles {
     pub(in crate::hub) fn add(&mut self, cx: &mut Context, link: &Link, report: ProfileReport) {
         let ProfileReport { conn, request, .. } = report;
         let result = if !link.shared.cluster_has(Feature::Profiles) {
-            // An error would disconnect an MQTT 3 client again and again.
+            // The cluster's level has no profiles. Acknowledge the report anyway: an MQTT 3 client would be
+            // disconnected for an error, and would send the same report on every reconnect.
             Ok(PublishOutcome::NoSubscribers)
         } else if self.queue.admit(cx.now_ms, report) {
             return;

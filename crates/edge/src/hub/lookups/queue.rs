@@ -9,7 +9,7 @@ const TERMINAL_PER_S: u64 = 1;
 const TERMINAL_BURST: u64 = 32;
 /// The maximum number of queued requests per app, each of up to about 1 KiB. Further ones are refused.
 const QUEUED_PER_APP_MAX: usize = 32 * 1024;
-/// Full buckets are removed this often.
+/// How often the token buckets that have refilled are removed.
 const SWEEP_EVERY_MS: u64 = 1_000;
 
 /// A terminal's request that becomes part of a lookup.
@@ -64,7 +64,7 @@ impl<R: Request> Queue<R> {
         has_token
     }
 
-    /// Queues a request that has been admitted.
+    /// Queues a request without checking the limits.
     pub(super) fn push(&mut self, request: R) {
         let (app, _) = request.sender();
         let queue = self.by_app.entry(app).or_default();

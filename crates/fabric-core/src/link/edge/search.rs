@@ -8,8 +8,8 @@ use super::{EdgeLink, EdgeOutput, EdgeState};
 pub(super) const DIAL_TIMEOUT_MS: u64 = 1_000;
 /// The first and the longest delay between attempts. They are short, because terminals wait while no leader is known.
 pub(super) const BACKOFF_MS: (u64, u64) = (50, 1_000);
-/// The delay before a refused edge retries, because the process that has its node id may have ended. It is long, so
-/// that after a leader change that process links first.
+/// The delay before a refused edge retries. An edge is refused, for example, while another process runs with
+/// its node id. The delay is long, so that this other process reaches a new leader first after a failover.
 pub(super) const REFUSED_PAUSE_MS: u64 = 5_000;
 /// The most redirects in a row that are followed at once. More mean that control nodes disagree on the leader.
 pub(super) const REDIRECTS_MAX: u32 = 3;

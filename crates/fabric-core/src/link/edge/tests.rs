@@ -442,8 +442,8 @@ fn requests_sent(link: &mut EdgeLink) -> Vec<u64> {
     drain(link).into_iter().filter_map(number).collect()
 }
 
-/// If an `Unbind` overtook the receipts, acknowledged pushes would count as dropped if the session ends, and be sent
-/// again if it does not.
+/// An `Unbind` must not overtake the receipts. If the session ends with the connection, acknowledged pushes
+/// would count as dropped. If the session persists, they would be sent again.
 #[test]
 fn the_end_of_a_connection_waits_for_the_receipts_before_it_and_only_pulls_overtake_it() {
     for (is_link_lost, expiry_s) in [(false, 0), (true, 0), (false, 60), (true, 60)] {

@@ -1,15 +1,18 @@
 //! Decides how many unacknowledged pushes a member of shares may hold.
 //!
-//! The window is the member's Receive Maximum plus its *pace*: what it has acknowledged in the current or the previous
-//! period, whichever is more. So the window of a prompt member doubles with every round trip, and a slow member holds
-//! only about one period of work that it has not started. An edge of 0.3.0 or older reports neither number.
+//! The window is the member's Receive Maximum plus its *pace*: the number of pushes that it has acknowledged
+//! in the current or the previous period, whichever is more. So the window of a prompt member doubles with
+//! every round trip, and a slow member holds only about one period of work that it has not started. An edge
+//! of 0.3.0 or older reports neither Receive Maximum nor acknowledgements, so its members keep
+//! [`SHARED_WINDOW`].
 
 use cluster_proto::limits::SHARED_WINDOW_MAX;
 
 /// The Receive Maximum that is assumed if the member has stated none, or its edge has not reported it yet.
 pub const SHARED_WINDOW: usize = 32;
-/// The most pushes that a member holds, including those whose receipts are not committed. This bounds the duplicates
-/// after its edge is lost. It exceeds the default backlog, so that slow commits do not also stop deliveries.
+/// The most pushes that a member holds, including acknowledged ones whose receipts are not committed. This
+/// bounds the duplicates after its edge is lost. It exceeds the default limit on a share's backlog, so that
+/// slow commits do not stop deliveries.
 const HELD_MAX: usize = 16 * SHARED_WINDOW_MAX;
 
 #[derive(Clone, Copy, Debug, Default)]

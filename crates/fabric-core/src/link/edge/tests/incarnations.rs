@@ -89,7 +89,7 @@ fn a_new_era_ends_the_incarnation_once_and_elections_do_not() {
     assert!(!ends(first.first_term() + 1));
     assert!(!ends(first.first_term() + 5_000));
     assert!(ends(second.first_term() + 1));
-    // A new incarnation has nothing from an earlier era.
+    // The incarnation that has just begun has no state from an earlier era, so it may continue.
     assert!(!ends(second.next(0).first_term()));
 }
 
