@@ -13,7 +13,6 @@ use cluster_proto::{
     login::{LOGINS_LEN_MAX, STEPS_MAX},
 };
 
-/// The result of one applied command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
     /// The command succeeded, and has no further result.
@@ -28,7 +27,6 @@ pub enum Applied {
     App(AppId),
     /// The id of the node that used a join token.
     Joined(NodeId),
-    /// Terminals were registered.
     Registered {
         /// Their numbers, in the order of the request.
         nos: Vec<TerminalNo>,
@@ -43,7 +41,6 @@ pub enum Applied {
         session: Option<SessionId>,
         /// Whether the session existed before this connection (MQTT's Session Present).
         present: bool,
-        /// The session expiry interval in seconds.
         expiry_s: u32,
         /// All subscriptions of the session. Filled only for `OpenSession`.
         subscriptions: Vec<Subscription>,
@@ -52,16 +49,16 @@ pub enum Applied {
         outbound: Vec<Outbound>,
         /// The inbound QoS 2 packet ids that wait for PUBREL. Filled only for `OpenSession`.
         inbound: Vec<u16>,
-        /// The number of this command among all applied commands, counted from 1. It is finer than the log index,
-        /// because one entry holds many commands. Messages that were retained up to this number reach a subscription
-        /// that this command made only as retained messages. See [`crate::Tables::retained`].
+        /// The number of this command among all applied commands, counted from 1. This is not the log index:
+        /// one entry holds many commands. A subscription that this command made gets the messages that were
+        /// retained up to this number as retained messages, and later ones live. See
+        /// [`crate::Tables::retained`].
         index: u64,
         /// The last push id that was assigned before this command.
         last_push: PushId,
     },
     /// A push was accepted and committed.
     Accepted {
-        /// The push's id.
         push: PushId,
         /// The number of terminals in its audience.
         audience: u64,
@@ -82,7 +79,6 @@ pub enum Applied {
     Refused(Refusal),
     /// Terminals or users were changed or deleted.
     Changed {
-        /// How many were changed or deleted.
         changed: u64,
         /// How many were skipped because of a limit: terminals that would have too many tags, or imported retained
         /// messages that exceed a quota.
@@ -94,7 +90,6 @@ pub enum Applied {
     LastPush(PushId),
     /// A user is signed in, and may be given a credential.
     SignedIn {
-        /// The terminal's number.
         no: TerminalNo,
         /// The issue time that the credential must carry, in seconds since the Unix epoch. The next sign-out revokes a
         /// credential with this time.
@@ -113,28 +108,25 @@ pub enum Applied {
     },
     /// The command has done what one entry allows, and must be proposed again.
     Unfinished,
-    /// Deferred work was continued.
     Continued {
-        /// The terminals whose backlog is no longer [withheld](crate::Tables::is_cut_off).
+        /// The terminals whose deferred [cut-off](crate::Tables::is_cut_off) has finished, so that they may
+        /// pull again.
         freed: TerminalSet,
     },
-    /// Those terminals of a `WakeChange::Claim` that may be woken.
+    /// The terminals of a `WakeChange::Claim` that may be woken.
     Claimed(TerminalSet),
-    /// Those pushes of a `WakeChange::Fetch` that the inbox may return to the terminal.
+    /// The pushes of a `WakeChange::Fetch` that the inbox may return to the terminal.
     Fetched(Vec<PushId>),
-    /// Devices were imported.
     Imported(ImportCounts),
-    /// Application receipts were recorded.
     Reported {
         /// How many of the named pushes exist and have this terminal in their audience.
         known: u64,
     },
 }
 
-/// The counts of a device import, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImportCounts {
-    /// Terminals that were registered.
+    /// Terminals that the import registered.
     pub added: u64,
     /// Registered terminals for which something differs from the previous import.
     pub changed: u64,

@@ -71,13 +71,13 @@ pub(super) fn entry(
     Ok(results)
 }
 
-/// Checks the number of rows that one entry reads and writes against its weight and budget. Only debug builds check,
-/// and only from level 9 on.
+/// Checks that one entry reads and writes no more rows than its weight and budget allow. Only debug builds
+/// check, and only from level 9, where apply can defer work.
 struct RowLimit(Option<(Meter, u64)>);
 
 impl RowLimit {
-    /// How many rows an entry may really touch for each row of its weight and budget. Those estimate cost, and several
-    /// cached rows cost as much as one stored row.
+    /// How many rows an entry may touch for each row of its weight and budget. Weight and budget estimate
+    /// cost, and several rows from a cache cost as much as one from the database.
     const ROWS_PER_ESTIMATED: u64 = 8;
     /// The smallest budget from which the limit is computed, even if a test sets a smaller one. Some work cannot be
     /// divided, such as writing the rows of a block that becomes sparse.
@@ -374,7 +374,7 @@ fn audited(
     let answer = self::body(txn, origin, body)?;
     match answer {
         Applied::Refused(_) | Applied::Accepted { repeated: true, .. } => {}
-        // Whoever proposed the push could not know its id.
+        // Add the push id to the audit record. It was not known when the command was proposed.
         Applied::Accepted { push, .. } => {
             audit::record(txn, Act { what: format!("push {push} {}", act.what), ..act })?
         }

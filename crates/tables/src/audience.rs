@@ -72,7 +72,6 @@ impl Tables {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct About<'a> {
     pub(crate) app: AppId,
-    /// The result of [`Audience::kind`].
     pub(crate) kind: PushKind,
     pub(crate) topic: &'a str,
     /// The terminal that published the message, which its own No Local subscriptions must not select.
@@ -94,10 +93,8 @@ impl<'a> About<'a> {
 
 /// The tables that an audience is resolved against: apply's transaction, or a snapshot.
 pub(crate) trait Source: Read {
-    /// Returns the wildcard filters that match a topic.
     fn wildcards_matching(&self, app: AppId, topic: &str) -> Result<Vec<Arc<str>>, StoreError>;
 
-    /// Returns the subscribers of a filter.
     fn subscribers(&mut self, app: AppId, filter: &str) -> Result<Subscribers, StoreError>;
 
     /// Returns whether resolving an identity push fills `Resolved::marked` with the terminals that the audience selects
@@ -158,8 +155,9 @@ fn only_alias(audience: &Audience) -> Option<&String> {
     aliases.first().filter(|_| aliases.len() == 1)
 }
 
-/// Returns, for each push of a bundle that names one terminal or user, its terminals if they are cached. The lookups
-/// have their own loop, so that their memory accesses overlap.
+/// Returns the cached terminals of each push in a bundle, or `None` unless the push is for one cached
+/// terminal id or alias. The lookups run in a loop of their own, so that the CPU can overlap their cache
+/// misses.
 pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<TerminalSet>> {
     let (numbers, devices) = (&txn.memory.numbers, txn.memory.devices.read());
     let cached = pushes.iter().map(|(push, message)| match only_id(&push.audience) {
@@ -252,9 +250,9 @@ fn resolve_any(
     }
 }
 
-/// Resolves the late audience of a push, which is evaluated at release instead of at commit. The result is empty if a
-/// new push to that audience would be refused. Treating only the failing term as empty would select everyone under a
-/// `not`.
+/// Resolves the late audience of a push. If the audience has become invalid, for example because a push that
+/// it refers to was purged, the whole result is empty. Treating only the invalid term as empty would make
+/// `not TERM` select everyone.
 pub(super) fn late(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -340,7 +338,6 @@ pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result
     Ok(Resolved { any: granted, marked, shown: true, ..Resolved::default() })
 }
 
-/// Why an audience could not be resolved.
 enum Stop {
     Refused(Refusal),
     Failed(StoreError),

@@ -22,8 +22,8 @@ use super::{
 /// The approximate maximum number of rows that one step of background work may change. A step always handles at least
 /// one item.
 pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
-/// The maximum number of pushes that one step purges. From level 8 apply enforces this, and a bundle counts as its
-/// number of rows.
+/// The maximum number of pushes that one step purges. From level 8, apply enforces this limit, and counts a
+/// bundle by its rows instead of its pushes.
 pub const PURGED_PER_STEP_MAX: u32 = 16 * 1024;
 
 /// A queue of background work, whose rows are ordered by time.
@@ -43,7 +43,6 @@ pub enum Queue {
     Retained,
     /// API tokens, by when they are forgotten.
     Token,
-    /// Fallbacks, by their deadlines.
     Fallback,
 }
 
@@ -65,9 +64,7 @@ impl Queue {
 /// The oldest time and the largest size among the receipt streams, or the event streams, of all apps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamExtremes {
-    /// The time of the oldest row.
     pub oldest_ms: u64,
-    /// The size of the largest stream.
     pub largest_bytes: u64,
 }
 
@@ -79,14 +76,13 @@ impl Tables {
         self.ask(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
     }
 
-    /// Returns whether anything in a queue is due at `now_ms`.
     #[cfg(feature = "testing")]
     pub fn is_due(&self, queue: Queue, now_ms: u64) -> bool {
         self.earliest(queue, now_ms.saturating_add(1)).is_some()
     }
 
-    /// Returns the oldest push whose purge a temporary number was waiting for, if that push is now purged. The number
-    /// can then be freed.
+    /// Returns `Some` if a temporary number can be freed, because all pushes that may contain it are purged.
+    /// The value is the last of those pushes, for the number that has waited longest.
     pub fn numbers_due(&self) -> Option<PushId> {
         let first = self.ask(|view| {
             let oldest = PushId::new(view.agreed.partition, view.head.oldest_push);

@@ -1,6 +1,7 @@
 //! Chooses and runs the RocksDB compactions that would reclaim disk space.
 //!
-//! Compactions change no row, so each member decides for itself, without the log.
+//! A compaction does not change the contents of the tables, so each member decides for itself, without the
+//! log.
 
 use std::{fs, io, time::SystemTime};
 
@@ -32,7 +33,7 @@ pub struct Compaction {
     range: KeyRange,
     /// The fraction of the blob files that is rewritten too.
     blob_share: f64,
-    /// Roughly how many bytes it writes before it frees any.
+    /// Roughly how many bytes the compaction writes before it frees any space.
     pub writes: u64,
 }
 
@@ -123,7 +124,8 @@ impl Tables {
         if family != Family::Payloads || usage.deletions == 0 {
             return Ok(usage.deleted_bytes());
         }
-        // Messages differ in size by orders of magnitude, so a few deletions may be most of the bytes.
+        // `Usage::deleted_bytes` assumes rows of average size, but a few deleted messages may hold most of
+        // the bytes. So also compare the files with the bytes that the apps still store.
         let view = self.view();
         let mut stored = usage.values * MESSAGE_OVERHEAD;
         for app in view.apps.keys() {

@@ -25,7 +25,6 @@ use crate::{
 pub(crate) type Rest = Option<Key>;
 
 impl Tables {
-    /// Returns how many items of work are deferred.
     pub fn deferred_len(&self) -> u64 {
         self.view().agreed.deferred.items
     }
@@ -50,8 +49,8 @@ impl Tables {
         })
     }
 
-    /// Returns whether a terminal is *cut off*: its session has ended, its user has left or it was deleted, and
-    /// settling its pending pushes is deferred. Its backlog is withheld until they are settled.
+    /// Returns whether a cut-off (a session's end, a sign-out or a deletion) has yet to settle the terminal's
+    /// pending pushes. The terminal cannot pull its backlog until that deferred work is done.
     pub fn is_cut_off(&self, no: TerminalNo) -> bool {
         self.ask(|view| is_cut_off(view, &view.agreed, no))
     }
@@ -62,7 +61,6 @@ pub(crate) fn is_cut_off(tables: &impl Read, agreed: &Agreed, no: TerminalNo) ->
     Ok(agreed.deferred.items > 0 && read::<CutOffCount>(tables, &keys::cut_off(no))?.is_some())
 }
 
-/// Returns the ordinals of a queue's items.
 pub(crate) fn ordinals(tables: &impl Read, id: QueueId) -> Result<Range<u64>, StoreError> {
     Ok(read::<QueueRow>(tables, &keys::work_queue(id))?.map_or(0..0, |queue| queue.first..queue.end))
 }
@@ -93,8 +91,8 @@ pub(crate) fn item(tables: &impl Read, queue: QueueId, ordinal: u64) -> Result<W
     read(tables, &key)?.ok_or_else(|| StoreError::damaged(WorkRow::NAME, &key))
 }
 
-/// Returns the queue whose turn is next. While pushes are being indexed by app, that is always the queue of the
-/// indexing.
+/// Returns the queue whose turn is next. While `all.is_indexing` is set, the queues do not take turns: the
+/// one that indexes pushes by app always goes first.
 pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<QueueRow>, StoreError> {
     if all.items == 0 {
         return Ok(None);
@@ -112,8 +110,8 @@ pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<
     Ok(next)
 }
 
-/// Records that a queue's turn has worked on its first `begun` items. They are removed if `rest` is `None`, and
-/// otherwise continue at `rest` in the queue's next turn.
+/// Ends a queue's turn, which has worked on its first `begun` items. If `rest` is `None`, those items are
+/// finished and are removed. Otherwise the queue's next turn continues them at the key `rest`.
 pub(crate) fn end_turn(txn: &mut Txn<'_>, id: QueueId, begun: u32, rest: Rest) -> Result<(), StoreError> {
     let key = keys::work_queue(id);
     // The work may have appended to its own queue.

@@ -1,8 +1,8 @@
 //! Hints, which notify the leader of what apply has done.
 //!
 //! The tables are authoritative, so losing the hint for a stored push only costs a rescan (I7). Push ids are
-//! consecutive, so a gap between [`Effect::Accepted`] hints shows what to read from the tables. Messages that are not
-//! stored cannot be found by a rescan, so the queue reserves extra room for them.
+//! consecutive, so a gap between [`Effect::Accepted`] hints shows what to read from the tables. A rescan
+//! cannot find messages that are not stored, so the queue reserves extra room for their hints.
 
 use std::sync::Arc;
 
@@ -38,22 +38,19 @@ pub fn try_send(queue: &mpsc::Sender<Effect>, effect: Effect) -> bool {
 /// A hint: something that apply did, and that the leader may need to act on.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// A push was accepted.
     Accepted(Arc<AcceptedPush>),
     /// Like one [`Self::Accepted`] for each of these pushes, which have consecutive ids and QoS 1 or 2, and neither a
     /// collapse key nor a release plan.
     ///
-    /// A push has one `DirectPush` for each pending terminal, in ascending order and at most [`DIRECT_TARGETS_MAX`]. A
-    /// push that best-effort subscribers also receive has exactly one, whose terminal is its whole audience. A hint may
-    /// hold more than fits into one frame.
+    /// A push has one `DirectPush` for each pending terminal, in ascending order and at most
+    /// [`DIRECT_TARGETS_MAX`]. If best-effort subscribers also receive the push, its audience is a single
+    /// terminal, so it has exactly one `DirectPush`. A hint may hold more than fits into one frame.
     Direct(DirectPushes),
     /// A QoS 0 message was ordered among the pushes. It is not stored, so a rescan cannot find it.
     Relayed(Box<RelayedMessage>),
     /// A push was recalled. The leader must ask the edges that have it in flight for its outcome.
     Cancelled(PushId),
-    /// Credentials were revoked.
     Revoked {
-        /// The app.
         app: AppId,
         /// The terminal, or `None` for all terminals of the app.
         terminal: Option<TerminalId>,
@@ -78,7 +75,6 @@ pub enum Effect {
     AgreementChanged,
     /// Terminals were deleted, and their connections must be closed.
     Deleted {
-        /// The app of the terminals.
         app: AppId,
         /// Their former numbers and their ids.
         terminals: Vec<(TerminalNo, TerminalId)>,
@@ -90,9 +86,7 @@ pub enum Effect {
 /// A terminal that has just got its permanent number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewlyRegistered {
-    /// The terminal's id.
     pub id: TerminalId,
-    /// The new number.
     pub no: TerminalNo,
     /// The terminal's temporary number, if a session under that number has ended.
     pub former: Option<TerminalNo>,
@@ -105,7 +99,6 @@ pub struct RelayedMessage {
     pub position: PushId,
     /// The terminal that published it.
     pub publisher: TerminalId,
-    /// The message to relay.
     pub message: Message,
     /// When it expires, in log time, or `None` if it never does.
     pub expires_at_ms: Option<u64>,
@@ -116,11 +109,10 @@ pub struct RelayedMessage {
 pub struct AcceptedPush {
     /// The id, expiry and priority. For a wave, the id is the wave's.
     pub head: PushHead<LeaderMs>,
-    /// The id of the whole push.
+    /// The id of the push. For a wave, this is the push that the wave belongs to.
     pub of: PushId,
     /// When the push was accepted. `None` for a wave, whose delay is intended.
     pub accepted_at_ms: Option<LeaderMs>,
-    /// The message to deliver.
     pub message: Arc<Message>,
     /// The terminals that were pending when this value was built.
     pub pending: TerminalSet,

@@ -33,7 +33,6 @@ use super::{
     },
 };
 
-/// The options for opening the tables.
 #[derive(Clone, Debug)]
 pub struct TablesOptions {
     /// The partition that the tables belong to, which is part of every push id. It must be the same on every member and

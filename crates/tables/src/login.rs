@@ -62,7 +62,6 @@ impl Tables {
         self.ask(|view| Ok(view.login_counts))
     }
 
-    /// Returns the password user with this name.
     pub fn user(&self, app: AppId, name: &str) -> Option<UserRow> {
         self.ask(|view| read(view, &keys::user(app, name)))
     }
@@ -82,8 +81,8 @@ impl Tables {
         })
     }
 
-    /// Returns the password users that one change replaced or removed, if that record is still stored. `ordinal` is the
-    /// value of [`LoginCounts::voided`] after the change.
+    /// Returns the password users that one command replaced or removed, or `None` if that record is no longer
+    /// stored. `ordinal` is the value of [`LoginCounts::voided`] after the command.
     pub fn voided_users(&self, ordinal: u64) -> Option<VoidedUsers> {
         self.ask(|view| read(view, &keys::voided_users(ordinal)))
     }
@@ -97,11 +96,13 @@ impl Tables {
 
     /// Returns the issue time to record for a login's connection, or `None` if the login is refused.
     ///
-    /// This is the earliest time that is not revoked, whatever `issued_at` is. So the next sign-out or revocation
-    /// covers the connection, even if it is already under way or the issuer's clock runs ahead.
+    /// The result is the earliest time that is not revoked, whatever `issued_at` is. So the next sign-out or
+    /// revocation is sure to cover the connection, even if that command is already being committed or the
+    /// credential was issued by a clock that runs ahead.
     pub fn login_admitted_since(&self, login: &Login, issued_at: Option<u64>) -> Option<u64> {
         let (app, id) = (login.app, &login.terminal.id);
-        // Read before the checks, so that a sign-out during them also covers the returned time.
+        // Read this before the checks. If a sign-out is applied during them, it then revokes the returned
+        // time too.
         let date = self.revoked_until(app, id).saturating_add(1);
         if self.may_be_of_former_user(login) {
             return None;
@@ -115,9 +116,11 @@ impl Tables {
         .then_some(date)
     }
 
-    /// Returns whether a login may belong to a user who has left the terminal: users sign in on this terminal, and the
-    /// login is not known to be the current user's or the device's. Its issue time proves nothing then, because an
-    /// identity provider goes on refreshing the tokens of a user who has left.
+    /// Returns whether a login may belong to a user who has left the terminal. That is so if the terminal has
+    /// had sign-ins, and the login is not known to belong to its current user or to the device.
+    ///
+    /// A recent issue time does not rule this out, because an identity provider keeps refreshing the tokens
+    /// of a user who has left.
     pub fn may_be_of_former_user(&self, login: &Login) -> bool {
         self.terminal_no(login.app, &login.terminal.id)
             .filter(|no| self.ask(|view| read::<SignInRow>(view, &keys::sign_in(*no))).is_some())
@@ -239,7 +242,6 @@ fn store(txn: &mut Txn<'_>, logins: &Logins, counts: LoginCounts) -> Applied {
     Applied::Done
 }
 
-/// Returns whether a login configuration is small enough to be stored.
 pub fn logins_fit(logins: &Logins) -> bool {
     logins.steps.len() <= STEPS_MAX && logins.encode().len() <= LOGINS_LEN_MAX
 }

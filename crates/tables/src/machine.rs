@@ -66,8 +66,8 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Applies entries in order, and returns the results of each entry's commands. An entry without a batch is one of
-    /// Raft's own. `membership`, if given, replaces the stored membership.
+    /// Applies entries in order, and returns the results of each entry's commands. An entry without a batch
+    /// is a blank or membership entry of Raft. `membership`, if given, replaces the stored membership.
     ///
     /// After an error the tables hold only whole entries, but the in-memory state may be ahead of them, so the process
     /// must exit.
@@ -80,8 +80,8 @@ impl StateMachine {
         self.apply_observed(entries, membership, effects, || ())
     }
 
-    /// Like [`Self::apply`], and calls `after_slice` after each slice, a run of entries that is written atomically. A
-    /// large entry ends its slice.
+    /// Like [`Self::apply`], and calls `after_commit` after each transaction. The entries are divided into
+    /// several transactions if they change much.
     pub fn apply_observed(
         &mut self,
         entries: Vec<(EntryPosition, Option<CommandBatch>)>,
@@ -99,8 +99,8 @@ impl StateMachine {
         Ok(results)
     }
 
-    /// Applies entries as one atomic write, until the transaction is full. With a `membership` all are applied, because
-    /// it must be written together with its entry.
+    /// Applies and commits entries in one transaction, until that is full. If `membership` is given, applies
+    /// all entries, because the membership must be written atomically with the entry that changed it.
     fn apply_slice(
         &mut self,
         entries: &mut impl ExactSizeIterator<Item = (EntryPosition, Option<CommandBatch>)>,
@@ -148,17 +148,14 @@ impl StateMachine {
         self.tables.commit(outcome, Vec::new()).map(|()| held)
     }
 
-    /// Returns the position of the last applied entry.
     pub fn applied_position(&self) -> EntryPosition {
         self.tables.view().position()
     }
 
-    /// Returns the last push id that was assigned.
     pub fn last_push(&self) -> PushId {
         self.tables.applied().last_push
     }
 
-    /// Returns the membership that was last applied.
     pub fn membership(&self) -> Result<Option<Vec<u8>>, StoreError> {
         self.tables.view().db.get(&keys::membership())
     }
@@ -229,7 +226,6 @@ impl Flusher {
         Ok(advance(&self.durable, applied))
     }
 
-    /// Returns the same position as [`StateMachine::durable_position`].
     pub fn durable_position(&self) -> EntryPosition {
         *self.durable.lock()
     }

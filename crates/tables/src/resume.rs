@@ -1,7 +1,8 @@
 //! Checks the terminals that an edge reports when it resumes.
 //!
-//! An edge's terminals are scattered among those of all other edges, so reading a row of each would load one RocksDB
-//! block per terminal. Most terminals are therefore checked only against sets and indexes.
+//! The rows of an edge's terminals are scattered among those of all other edges, so reading them would load
+//! one RocksDB block per terminal. Most terminals are therefore checked only against the app's set of
+//! registered terminals and its revocations.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 

@@ -11,11 +11,8 @@ pub use cluster_proto::receipts::{Feed, NoCursor, ReceiptKind, StreamCursor};
 /// The terminals of one push that moved to one state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptDelta {
-    /// The push.
     pub push: PushId,
-    /// The state that the terminals moved to.
     pub kind: ReceiptKind,
-    /// The number of terminals.
     pub len: u64,
     /// The terminals' numbers, as a Roaring bitmap in its portable format. Empty if the kind has no set.
     pub set: Vec<u8>,
@@ -38,10 +35,8 @@ pub struct ReceiptRow {
     pub deltas: Vec<ReceiptDelta>,
 }
 
-/// A page of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptPage {
-    /// The rows, in order.
     pub rows: Vec<ReceiptRow>,
     /// The cursor after the last row.
     pub next: StreamCursor,
@@ -52,7 +47,6 @@ pub struct ReceiptPage {
 }
 
 impl ReceiptPage {
-    /// Returns an empty page that continues at `next`.
     pub fn empty(next: StreamCursor) -> Self {
         Self { rows: Vec::new(), next, began_at: 0, is_end: true }
     }
@@ -61,7 +55,6 @@ impl ReceiptPage {
 /// The maximum size of one page.
 #[derive(Clone, Copy, Debug)]
 pub struct PageLimits {
-    /// The maximum number of rows.
     pub rows: usize,
     /// The maximum bytes, which only the first row may exceed. No row has more than 512 KiB.
     pub bytes: usize,

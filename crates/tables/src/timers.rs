@@ -1,5 +1,5 @@
-//! Reads the queues of work that becomes due with time. From level 9 they are also indexed by app, so that the apps can
-//! take turns, however much of another app's work is due.
+//! Reads the queues of work that becomes due with time. From level 9, the queues are also indexed by app. The
+//! apps can then take turns, so that one app with much due work does not delay the others.
 
 use std::collections::BTreeSet;
 
@@ -26,13 +26,13 @@ use crate::{
 /// The indexed queues, in the order of their keys.
 const QUEUES: [Queue; 6] =
     [Queue::Session, Queue::Will, Queue::Expiry, Queue::Release, Queue::Retained, Queue::Fallback];
-/// The maximum number of items that one search reads to find their apps: the oldest due item, and those that have
-/// become due since the last search.
+/// The most queue items that one search reads to learn their apps. It reads the oldest due item, and then
+/// those that have become due since the last search.
 const OPENED_MAX: usize = 64;
-/// The number of apps whose own indexes one search checks, if the items that it read may not show every app with due
-/// items.
+/// If a search has not read all due items, it also checks the indexes of this many apps for due items.
 const APPS_SEARCHED_MAX: usize = 512;
-/// The app under which deadlines are indexed if their pushes were purged below level 9. No app has this id.
+/// A placeholder app for indexing fallback deadlines whose push was purged below level 9, so that their app
+/// is unknown. No real app has this id.
 pub(crate) const NO_APP: AppId = AppId(0);
 /// The cost in rows of indexing one item: it reads the item and its push or terminal, and writes one row. Apply depends
 /// on this.
@@ -42,8 +42,8 @@ const ROWS_PER_INDEXED: usize = 3;
 #[derive(Debug, Default)]
 pub struct DueApps {
     apps: BTreeSet<AppId>,
-    /// The time up to which the last search read the queue. Earlier items are not scanned again, because serving the
-    /// apps in turn leaves tombstones among them.
+    /// The time up to which the last search read the queue. Earlier items are not scanned again: the apps
+    /// take turns, so items are removed out of order and leave tombstones between the others.
     searched_ms: u64,
     /// Which page of `APPS_SEARCHED_MAX` apps was checked last, in a cluster with too many apps for one search.
     round: usize,

@@ -98,7 +98,8 @@ impl Tables {
     }
 }
 
-/// Returns the weight of a command. The match has no wildcard, so a new command does not compile without one.
+/// Returns the weight of a command. The match has no wildcard arm, so that every new command must be given a
+/// weight.
 #[expect(clippy::too_many_lines, reason = "one exhaustive table of all commands")]
 pub fn weight(body: &CommandBody) -> u64 {
     use CommandBody as Body;
@@ -307,7 +308,8 @@ fn weight_of_device(device: &Device) -> u64 {
 }
 
 impl Tables {
-    /// Returns the weight of importing a device, with the opt-outs that the device would take over with its address.
+    /// Returns the weight of importing a device. If another terminal has the device's address, this includes
+    /// copying that terminal's opt-outs.
     pub fn weight_of_import(&self, app: AppId, device: &Device) -> u64 {
         let holder =
             device.address.as_ref().and_then(|address| self.terminal_with_address(app, &address.target));
@@ -370,8 +372,8 @@ pub fn weight_of_set(set: &TerminalSet) -> u64 {
     of_set(set)
 }
 
-/// Returns the weight of a set of terminals: a row each for up to 64, and little for more, which share one set per
-/// block.
+/// Returns the weight of a set of terminals. Up to 64 terminals cost a row each. Further ones cost little,
+/// because they share one bitmap per block.
 fn of_set(set: &TerminalSet) -> u64 {
     set.len().min(64) + set.len() / 256
 }

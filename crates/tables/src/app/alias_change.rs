@@ -8,7 +8,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns whether a change of alias signs the previous user out.
     pub fn alias_change_logs_out(&self, app: AppId) -> bool {
         self.ask(|view| logs_out(view, app))
     }

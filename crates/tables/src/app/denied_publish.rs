@@ -8,12 +8,10 @@ use crate::{
 };
 
 impl Tables {
-    /// Whether this app drops denied publishes.
     pub fn drops_denied(&self, app: AppId) -> bool {
         self.ask(|view| Ok(view.get(&keys::dropping_app(app))?.is_some()))
     }
 
-    /// Returns all apps that drop denied publishes.
     pub fn dropping_apps(&self) -> Vec<AppId> {
         self.ask(|view| {
             let rows = view.keys(&keys::dropping_apps(), usize::MAX)?;

@@ -29,7 +29,6 @@ use super::{
 use crate::{Applied, Effect, Refusal};
 
 impl Tables {
-    /// Returns the name of an app.
     pub fn app_name(&self, app: AppId) -> Option<String> {
         self.ask(|view| Ok(find(view, app)?.map(|row| row.name)))
     }

@@ -22,7 +22,6 @@ use crate::{
 /// An app's quotas and its current usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppRecord {
-    /// The quotas.
     pub quotas: Quotas,
     /// The maximum number of subscriptions per session, or 0 if the app sets none.
     pub subscriptions_max: u32,
@@ -33,7 +32,6 @@ pub struct AppRecord {
 }
 
 impl Tables {
-    /// Returns an app's quotas and its current usage.
     pub fn app_record(&self, app: AppId) -> Option<AppRecord> {
         self.ask(|view| {
             let Some(row) = view.app(app) else { return Ok(None) };
@@ -50,7 +48,6 @@ impl Tables {
         })
     }
 
-    /// Returns an app's quotas.
     pub fn quotas_of(&self, app: AppId) -> Quotas {
         self.view().app(app).map(|row| row.quotas).unwrap_or_default()
     }
@@ -101,7 +98,6 @@ pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<AppCount, StoreErr
     Ok(read(tables, &keys::app_count(app))?.unwrap_or_default())
 }
 
-/// Adds `by` to an app's count of registered terminals.
 pub(crate) fn count_terminals(txn: &mut Txn<'_>, app: AppId, by: i64) -> Result<(), StoreError> {
     change(txn, app, |count| count.terminals = count.terminals.saturating_add_signed(by), by)
 }
@@ -167,7 +163,6 @@ pub(crate) fn check_stored(
     Ok(if all <= most { Ok(()) } else { Err(Refusal::StoredQuota(most)) })
 }
 
-/// Returns the number and size of an app's retained messages.
 pub(crate) fn retained_count(tables: &impl Read, app: AppId) -> Result<RetainedCount, StoreError> {
     Ok(read(tables, &keys::retained_count(app))?.unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! Stores each app's rules for sending.
+//! Stores each app's rules for sending, such as its frequency caps.
 
 use cluster_proto::{
     AppId,
@@ -17,7 +17,7 @@ impl Tables {
     }
 }
 
-/// Returns an app's rules, without a read in a cluster that never had any.
+/// Returns an app's rules. Skips the read if no app has ever had any.
 pub(crate) fn of(txn: &Txn<'_>, app: AppId) -> Result<Option<SendingRules>, StoreError> {
     if txn.agreed.has_rules { txn.read(&keys::rules(app)) } else { Ok(None) }
 }

@@ -20,7 +20,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the API token with this id.
     pub fn token(&self, id: &str) -> Option<TokenRow> {
         self.ask(|view| read(view, &keys::token(id)))
     }

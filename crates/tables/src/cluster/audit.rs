@@ -84,8 +84,9 @@ pub(crate) fn redact(
     Ok(None)
 }
 
-/// Adds an app that is being removed to the deleted apps whose audit records are kept. If there are too many, it first
-/// deletes up to `limit` records of the app that was deleted first. Returns `false` if it must be called again.
+/// Adds an app that is being removed to the list of deleted apps whose audit records are kept. If that list
+/// is full, first deletes up to `limit` records of its oldest app. Returns `false` if records remain, and the
+/// caller must then call this again.
 pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     if !txn.has(Feature::AppAudit) || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
         return Ok(true);
@@ -93,7 +94,8 @@ pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Resul
     let DeletedApps(mut kept) = txn.read(&keys::audited_deleted_apps())?.unwrap_or_default();
     if kept.len() >= DELETED_APPS_MAX {
         let first = kept.remove(0);
-        // Once its counts are deleted, readers see no records of that app.
+        // Delete the counts first. Readers find records through the counts, so they never see a partly
+        // deleted list.
         Shelf::OF_APP.into_iter().for_each(|shelf| txn.delete(keys::audit_count(Some(first), shelf)));
         let records = txn.keys(&keys::audit_of(first), limit)?;
         let is_last = records.len() < limit;

@@ -45,9 +45,11 @@ impl Tables {
         })
     }
 
-    /// Returns the lowest number that an audit record of this app can have; earlier records with its name belong to a
-    /// deleted app. If older administration records were evicted, one of them may have been such a deletion, so the
-    /// result is at least the number of the oldest one that is kept.
+    /// Returns the lowest number that an audit record of this app can have. Earlier records with the app's
+    /// name belong to a deleted app of the same name.
+    ///
+    /// If old administration records have been evicted, one of them may have recorded such a deletion. The
+    /// result is then at least the number of the oldest administration record that is kept.
     pub fn audit_begin(&self, app: AppId, name: &str) -> u64 {
         if app == AppId::DEFAULT {
             return 0;

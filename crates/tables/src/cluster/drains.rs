@@ -16,14 +16,14 @@ impl Tables {
         self.ask(|view| read(view, &keys::orders())).unwrap_or_default()
     }
 
-    /// Returns whether an operator has drained this node.
     pub fn is_drained(&self, node: NodeId) -> bool {
         self.orders().drains.contains_key(&node)
     }
 }
 
-/// Drains a node, unless all of `relies_on`, the nodes that could take over its work, are drained. Apply makes this
-/// check, not the proposer, so that of two drains that rely on each other's node only the first succeeds.
+/// Drains a node. Refuses if all of `relies_on`, the nodes that could take over its work, are drained. The
+/// check must be in apply: if A relies on B and B on A, two concurrent drains would both pass a check by the
+/// proposer.
 pub(crate) fn drain(
     txn: &mut Txn<'_>,
     node: NodeId,

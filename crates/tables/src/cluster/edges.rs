@@ -65,8 +65,9 @@ impl Tables {
         self.ask(|view| refusals::find(view, origin))
     }
 
-    /// Returns for each lane the sequence number before its first remembered refusal, or its last number if it has
-    /// none. The results of later commands may have to be sent to the edge again.
+    /// Returns for each lane the sequence number up to which the edge may treat all commands as successful.
+    /// That is the number before the lane's first remembered refusal, or else its last applied number. The
+    /// edge resends later commands whose results it has not received.
     pub fn edge_answered(&self, edge: NodeId) -> Vec<(Lane, u64)> {
         let seqs = self.edge_seqs(edge).map(|(_, seqs)| seqs).unwrap_or_default();
         let upto = |(lane, seq): (Lane, u64)| {
@@ -77,9 +78,9 @@ impl Tables {
     }
 }
 
-/// Checks an edge's numbered command, so that each is applied once and in order (I13). Returns `None` if the command is
-/// to be applied, and otherwise the result for the edge. The parts of a bundle share a number, which the last part uses
-/// up.
+/// Checks an edge's numbered command, so that each is applied once and in order (I13). Returns `None` if the
+/// command is to be applied, and otherwise the result for the edge. If a bundle is split into several
+/// commands, they share one sequence number, and only the last one advances the lane.
 pub(crate) fn admit(
     txn: &mut Txn<'_>,
     origin: &Origin,
@@ -109,13 +110,15 @@ pub(crate) fn admit(
     Ok(None)
 }
 
-/// Returns how many messages of an edge's partly applied bundle are decided, and which of them were refused.
+/// Returns how many messages of an edge's partly applied bundle are accepted or refused so far, and which
+/// were refused.
 pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgress, StoreError> {
     let row = if txn.has(Feature::DeferredWork) { txn.read(&keys::bundle_progress(edge))? } else { None };
     Ok(row.unwrap_or_default())
 }
 
-/// Returns whether this incarnation of an edge is dead. A session that it opened now would never end.
+/// Returns whether this incarnation of an edge is dead. A dead incarnation must not open a session, because
+/// nothing would ever end that session.
 pub(crate) fn is_over(
     tables: &impl Read,
     edge: NodeId,

@@ -1,7 +1,7 @@
 //! Records which API token issued which, so that the tokens that descend from one can be found.
 //!
-//! If a token has issued others, the link to its own issuer outlives it. So a chain of tokens does not break when a
-//! short-lived token in its middle expires.
+//! If token A issued B and B issued C, the record that A issued B is kept after B has expired. So C is still
+//! found as a descendant of A.
 
 use std::collections::BTreeSet;
 

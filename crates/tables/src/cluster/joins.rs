@@ -67,7 +67,9 @@ pub(super) fn change(txn: &mut Txn<'_>, change: JoinChange) -> Result<Applied, S
 /// Discards all join tokens and waiting nodes, and skips node ids, after log entries were lost. Those entries may have
 /// used or revoked any token, assigned ids, and removed waiting nodes.
 ///
-/// The next id derives from the clock, because an edge that joined another successor of the same data may link here.
+/// The next id derives from the clock. The same backup may have been restored twice, and an edge that joined
+/// the other copy may link to this cluster. Counting on from the stored id would give that edge's id to a
+/// second node.
 pub(crate) fn skip_lost(txn: &mut Txn<'_>, wall_ms: u64) -> Result<(), StoreError> {
     if let Some(before) = txn.read::<JoinsRow>(&keys::joins())? {
         let clock = (wall_ms / 1_000).saturating_sub(CLOCK_FROM_S) % CLOCK_PERIOD_S;

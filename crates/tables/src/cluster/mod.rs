@@ -33,7 +33,6 @@ use super::{
 use crate::{Applied, Effect};
 
 impl Tables {
-    /// Returns the partition (the control group) that these tables belong to.
     pub fn partition(&self) -> Partition {
         self.view().agreed.partition
     }
@@ -43,7 +42,6 @@ impl Tables {
         self.view().agreed.level
     }
 
-    /// Returns whether the cluster's level has this feature.
     pub fn has(&self, feature: Feature) -> bool {
         self.level().has(feature)
     }
@@ -97,8 +95,8 @@ pub(super) fn raise(
             txn.put(keys::cluster_id(), &id);
             txn.agreed.id = Some(id);
         }
-        // Only an upgraded cluster keeps refusing unknown ids by default. A new cluster starts at the first level too,
-        // but gets its first signing key only after it has left that level.
+        // Version 0.1.0 refused unknown ids, so a cluster that is upgraded from it keeps that default. A new
+        // cluster also starts at that level, but has no signing key yet when it is raised.
         if before == Level::V0_1 && level >= Level::V0_3 && txn.head.signing_keys > 0 {
             txn.put(keys::unknown_ids_default(), &UnknownIds::Refuse);
         }

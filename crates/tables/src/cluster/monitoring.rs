@@ -29,7 +29,6 @@ impl Tables {
         self.ask(|view| read(view, &keys::last_backup()))
     }
 
-    /// Returns the last backup that the cluster stored itself.
     pub fn stored_backup(&self) -> Option<StoredBackup> {
         self.ask(|view| read(view, &keys::stored_backup()))
     }

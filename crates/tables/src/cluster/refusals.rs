@@ -1,9 +1,9 @@
 //! Remembers which numbered commands of edges were refused, and why.
 //!
-//! A refused command uses up its sequence number, like a successful one, and the response may be lost with the link.
-//! Without this record, an edge that sends the command again would take the duplicate for a success. A refusal is kept
-//! until the edge must have received its response and no new message can name it as its [`Predecessor`]. Below level 9,
-//! the last 1,024 refusals of a lane are kept, without reasons.
+//! A refused command uses up its sequence number, like a successful one, and the response may be lost with
+//! the link. Without this record, an edge that sends the command again would take the duplicate for a
+//! success. A refusal is kept until the edge must have received its response and no new message can name it
+//! as its [`Predecessor`]. Below level 9, only the last 1,024 refusals of a lane are kept, without reasons.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -105,7 +105,8 @@ pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults,
 pub(crate) struct Earlier(BTreeMap<Key, RefusalsRow>);
 
 impl Earlier {
-    /// Returns whether a message of an earlier command was refused, or is too distant to know.
+    /// Returns whether the predecessor, a message in an earlier command of the lane, was refused. Also
+    /// returns `true` if that command is so old that its refusal may have been forgotten.
     pub(crate) fn is_refused(
         &mut self,
         txn: &Txn<'_>,

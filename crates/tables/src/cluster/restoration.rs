@@ -51,7 +51,6 @@ impl Tables {
         (if self.is_outbound_paused() { logins.without_calls() } else { logins }, options)
     }
 
-    /// Returns whether delivery to terminals is paused.
     pub fn is_delivery_paused(&self) -> bool {
         self.restoration().is_some_and(|state| state.is_delivery_paused)
     }
@@ -78,21 +77,22 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<App
     Ok(Applied::Done)
 }
 
-/// Restarts the deadline of each open fallback, because receipts may have been lost, or delivery was paused.
+/// Makes the deadlines of all unfinished fallbacks count from now. Called when receipts may have been lost,
+/// or delivery was paused.
 pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = false;
         txn.put(keys::deadlines_restarted(), &txn.now_ms());
-        // The outage counts as ending now, because terminals may have been refused until now, and a short deadline
-        // would pass while they wait to reconnect.
+        // Record that an outage ends now. Terminals may have been refused until now, and would otherwise miss
+        // a short deadline while they wait to reconnect.
         if txn.has(Feature::FallbackControl) {
             txn.put(keys::outage_ended(), &txn.now_ms());
         }
     }
 }
 
-/// Requests that the fallback deadlines restart at the next entry that has a time. They cannot restart in a leader's
-/// blank entry, where log time is still that from before the outage.
+/// Requests that the fallback deadlines restart at the next entry that has a time. They cannot restart in a
+/// leader's blank entry, which has no time, so that log time is still from before the outage.
 pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = true;

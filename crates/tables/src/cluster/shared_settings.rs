@@ -1,4 +1,5 @@
-//! Stores the settings that nodes apply to their configuration. Apply does not interpret them.
+//! Stores the configuration values that are set for all nodes of the cluster. The tables do not interpret
+//! them.
 
 use std::sync::Arc;
 

@@ -26,7 +26,6 @@ pub(super) const CLOCKS_DIFFER_MS: u64 = 24 * 3_600_000;
 /// An installed signing key, without its secret. All times are log times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRecord {
-    /// The key id.
     pub kid: String,
     /// The period in which the key signed.
     pub signed: KeyRow,
@@ -53,7 +52,6 @@ impl Tables {
         self.ask(records)
     }
 
-    /// Returns the id of the key that is announced but not installed yet.
     pub fn next_kid(&self) -> Option<String> {
         self.ask(|view| read::<SigningKey>(view, &keys::next_key())).map(|key| key.kid)
     }

@@ -1,8 +1,8 @@
 //! Recognises erased users in stored data.
 //!
-//! Nothing indexes pushes, events or audit records by user. So an erasure only stores the name, readers hide what
-//! matches it, and a [sweep](crate::spanning::sweep) that all recent erasures share removes that data and then the
-//! name.
+//! No index leads from a user to their pushes, events or audit records. So an erasure only stores the user's
+//! alias, and readers hide the data that matches it. Later, one [sweep](crate::spanning::sweep) for all
+//! recent erasures removes that data, and then the aliases.
 
 pub(crate) mod text;
 
@@ -24,8 +24,8 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// The most erased aliases that are compared with a truncated name. If that many begin with it, it counts as erased.
-/// Apply depends on this.
+/// The most erased aliases that are compared with a truncated name. If this many begin with the name, the
+/// name counts as erased. Apply depends on this.
 const COMPLETIONS_MAX: usize = 64;
 
 /// An app that has unfinished erasures. The methods look up its erased users and terminals.
@@ -106,7 +106,7 @@ impl Erased {
             Audience::Terminals(ids) | Audience::Known(ids) => {
                 all(ids, |id| Ok(self.terminal(tables, id)?.is_some_and(|row| push <= row.push)))
             }
-            // An earlier erasure may have emptied some members.
+            // Skip the members that an earlier erasure has replaced with `not all`.
             Audience::Or(members) => {
                 let nobody = Audience::Not(Box::new(Audience::All));
                 let left: Vec<_> = members.iter().filter(|member| **member != nobody).collect();

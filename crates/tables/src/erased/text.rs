@@ -19,7 +19,7 @@ const LABELS: &str = "; label ";
 pub(super) struct Candidate {
     place: Range<usize>,
     pub(super) name: String,
-    /// Whether the text was cut off here, so that this may be only the beginning of a name.
+    /// Whether the text was truncated here, so that this may be only the beginning of a name.
     pub(super) is_cut: bool,
 }
 
@@ -93,7 +93,8 @@ pub(super) fn redacted(
     Ok((!result.is_empty()).then(|| result + &text[done..]))
 }
 
-/// Returns the values after each `alias:` and `user:` in a text that may be cut off, with their places.
+/// Returns the values after each `alias:` and `user:` in a text that may be truncated, with their byte
+/// ranges.
 pub(crate) fn names_in(text: &str) -> Vec<(Range<usize>, String)> {
     let after_term = |at: usize| {
         let ends_with = |term: &str| {

@@ -17,7 +17,8 @@ use crate::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
 
-/// The number of subscriptions and exchanges that the weight of a CONNECT covers. Apply depends on this.
+/// How many subscriptions and exchanges the fixed weight of a CONNECT pays for. Further ones are charged to
+/// the budget. Apply depends on this.
 const ROWS_IN_WEIGHT: usize = 32;
 
 pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, StoreError> {
@@ -73,8 +74,9 @@ fn resumes(txn: &Txn<'_>, open: &OpenSession, row: &SessionRow) -> bool {
     !open.clean_start && row.expiry_s > 0 && !has_expired
 }
 
-/// Returns whether resuming a session must wait for a later entry: the session is large and the budget is spent, or the
-/// terminal's pushes are still being settled in steps, so that the session would repeat pushes of the previous user.
+/// Returns whether resuming a session must wait for a later entry. A large session waits if the budget is
+/// spent. Any session waits for a deferred cut-off of its terminal, because it could otherwise resend pushes
+/// of the previous user.
 fn must_wait(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<bool, StoreError> {
     let is_large = row.subscriptions as usize > ROWS_IN_WEIGHT;
     Ok((is_large && txn.budget.is_spent()) || deferred::is_cut_off(txn, &txn.agreed, no)?)
@@ -92,7 +94,7 @@ pub(crate) fn open_with_rules(
     Ok(applied)
 }
 
-/// Makes the connection the holder of an existing session. `is_own` means that this CONNECT was applied before.
+/// Attaches the connection to an existing session. `is_own` means that this CONNECT was applied before.
 fn go_on(
     txn: &mut Txn<'_>,
     no: TerminalNo,

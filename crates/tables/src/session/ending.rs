@@ -1,9 +1,10 @@
 //! Ends sessions: removes their subscriptions and exchanges, settles their pending topic pushes, publishes their wills,
 //! and frees their temporary numbers.
 //!
-//! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no connection and
-//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that. A
-//! remnant notes whether its last connection is still open, because the remaining subscriptions deliver to it.
+//! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no
+//! connection and cannot be resumed, and the rest of its removal is deferred. The terminal's next session
+//! must wait for that. In a remnant, `SessionRow::present` says whether the last connection is still open,
+//! because the remaining subscriptions still deliver to that connection.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// How many sessions expire between two checks of what their wills have cost: below level 9, and from level 9 on.
+/// How many sessions expire between two checks of the cost of their wills: `[below level 9, from level 9]`.
 const EXPIRED_TOGETHER: [usize; 2] = [256, 32];
 /// The cost in rows of ending a session that has at most `FEW_PARTS` subscriptions and exchanges.
 pub(super) const ROWS_PER_SESSION: usize = 16;
@@ -94,8 +95,9 @@ pub(crate) fn end_at_once(txn: &mut Txn<'_>, no: TerminalNo, publishes_will: boo
     wills::publish(txn, ended.wills.into_iter().filter(|_| publishes_will)).map(drop)
 }
 
-/// Ends the sessions of terminals that are being deleted, in order, until one is too large to be removed in this entry.
-/// Returns how many of the terminals precede that one. The caller settles their pushes.
+/// Ends the sessions of terminals that are being deleted, in order. Stops at the first session that is too
+/// large to remove in this entry, and returns how many terminals precede it. The caller settles the pushes of
+/// the terminals.
 pub(crate) fn end_of_deleted(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     let mut ended = Ended::forced();
     let mut len = 0;
@@ -116,13 +118,13 @@ pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -
     Ok(txn.get(&keys::session(no))?.is_none())
 }
 
-/// Collects the work that remains after sessions have ended: numbers to retire and wills to publish.
+/// The work that remains after sessions have ended: the arguments for [`retire`], and the wills to publish.
 #[derive(Default)]
 struct Ended {
     /// The sessions that are gone, and the shares whose last members they were.
     to_retire: Vec<(AppId, TerminalNo)>,
     wills: Vec<DueWill>,
-    /// Whether the sessions end before their connections have.
+    /// Whether the sessions are ended while their connections may still be open.
     is_forced: bool,
     /// The terminals whose connection is still open when their session ends, and the shares whose last members they
     /// were.
@@ -185,8 +187,9 @@ fn end_one(
     if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // Record now that these shares may have been written any push so far. They may lose their other members before
-        // the log has what was written to this one.
+        // Record that this member may have been written any push of these shares so far. Its edge reports
+        // what it really wrote only later. If a share lost its other members before then, its pushes would
+        // settle as never sent.
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;

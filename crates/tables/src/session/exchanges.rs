@@ -12,9 +12,11 @@
 //! continues with PUBREL.
 //!
 //! # Ordering
-//! The steps of a connection travel in their own lane, so steps from an edge of version 0.2.0 may be applied after the
-//! connection's end. They are ignored once another connection has taken over the session. So a row in
-//! [`OutboundStage::Sent`] of a detached session is newer than any step that can still arrive.
+//!
+//! A connection's steps and its end travel in different lanes, so an edge of version 0.2.0 may have a step
+//! applied after the end. Such a late step is ignored if another connection has taken over the session. It is
+//! also ignored if the session is detached and the row is in [`OutboundStage::Sent`], because the
+//! connection's end wrote that row, which is therefore newer than the step.
 
 use std::collections::BTreeSet;
 
@@ -107,9 +109,11 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
     Ok(())
 }
 
-/// From level 9, settles a share's push whose `Begin` is applied after the member's session has ended, as [`remove`]
-/// does if the `Begin` comes first. The edge writes the push if it learns of this commit before it learns of the
-/// session's end. Does nothing if `later`, the rest of the batch, has another step of the same exchange.
+/// Handles a `Begin` for a share's push that is applied after the member's session has ended. From level 9,
+/// this settles the push, as [`remove`] would have if the `Begin` had come first. No other member may get the
+/// push, because the edge writes it if it learns of this commit before it learns of the session's end.
+///
+/// Does nothing if `later`, the rest of the batch, has another step of the same exchange.
 fn settle_late_begin(
     txn: &mut Txn<'_>,
     step: &ExchangeStep,
@@ -142,8 +146,9 @@ fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, Sto
     Ok(state == Some(State::Sent) || state == Some(State::Delivered) && txn.agreed.has_wakes)
 }
 
-/// Replaces a session's stored QoS 1 deliveries with those left unacknowledged by a connection that closed or was taken
-/// over. With `is_own`, the new connection already holds the session, and the rows of its steps are kept.
+/// Replaces a session's stored QoS 1 deliveries with those that a closed or replaced connection left
+/// unacknowledged. `is_own` means that the new connection already holds the session. Rows that it has written
+/// since are then kept.
 pub(super) fn hand_on(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -203,8 +208,9 @@ pub(super) fn resume_retained(
     Ok(())
 }
 
-/// Puts back those of an earlier connection's QoS 1 deliveries that the last connection may not have resent because of
-/// quiet hours. Without its row, such a push would count as never sent when it is withdrawn.
+/// Restores the rows of `earlier` QoS 1 deliveries that quiet hours may have kept the last connection from
+/// resending. An earlier connection wrote those pushes, so without their rows they would wrongly settle as
+/// never sent when they are withdrawn.
 fn keep_held(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -226,8 +232,8 @@ fn keep_held(
     Ok(())
 }
 
-/// If quiet hours may be delaying the resend of a QoS 1 delivery, copies its row to a free packet id, because a QoS 2
-/// delivery is taking the row's current one. The copy keeps its `order`.
+/// Called when a QoS 2 delivery takes the packet id of a stored QoS 1 delivery. If quiet hours may be
+/// delaying the resend of the QoS 1 delivery, copies its row to a free packet id. The copy keeps its `order`.
 fn renumber_held(txn: &mut Txn<'_>, no: TerminalNo, row: &OutboundRow) -> Result<(), StoreError> {
     if !may_be_held(txn, row.push, row.target)? {
         return Ok(());
@@ -249,9 +255,10 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
     Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
-/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, if their pushes are in `taken`:
-/// those that a logout has removed or that reached the terminal another way. From level 9, this includes pushes that
-/// settled earlier, which a logout does not list.
+/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, so that their PUBLISH is
+/// not resent. This applies to the pushes in `taken`, which a logout has removed or which reached the
+/// terminal another way. From level 9, it also applies to every push that is no longer pending for the
+/// terminal, because a logout does not list those.
 pub(crate) fn end_taken(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -273,9 +280,9 @@ pub(crate) fn end_taken(
     Ok(())
 }
 
-/// Stores the stage `Received` for the exchanges that a session resumes with PUBREL because their push was recalled.
-/// Otherwise a later connection could resend the PUBLISH, since what [`is_recalled`] returns may change, and a PUBLISH
-/// after PUBREL would be a new message.
+/// Stores the stage `Received` for the exchanges that a session resumes with PUBREL because their push was
+/// recalled. The result of [`is_recalled`] can change, so a later connection could otherwise resend the
+/// PUBLISH. After a PUBREL, the terminal would take that PUBLISH for a new message.
 pub(super) fn end_recalled(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -409,8 +416,9 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
     Ok(received)
 }
 
-/// Returns whether the push was recalled, for everyone or by a logout of `target`. Only a logout settles a terminal as
-/// sent while the push continues for others. The exchange may have been recorded after the logout.
+/// Returns whether the push was recalled for everyone, or removed from `target` by a logout. A logout is
+/// recognised by its result: `target` is settled as sent although the push is neither withdrawn nor replaced.
+/// The check is needed because an exchange may be recorded after the logout.
 fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
     Ok(match push.row.withdrawn {
         Some(withdrawn) => withdrawn == Withdrawn::Cancelled,
@@ -483,8 +491,9 @@ pub(crate) fn pubrels(
     Ok(Applied::Done)
 }
 
-/// Deletes exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for
-/// its shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
+/// Deletes exchanges of a session that ends. From level 8, this also settles the QoS 2 pushes that the
+/// session has begun for its shares, because no other member may receive them ([MQTT-4.8.2-5]). Once the rows
+/// are gone, nothing says which pushes those were.
 pub(super) fn remove(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -509,7 +518,8 @@ pub(super) fn remove(
     Ok(())
 }
 
-/// Returns the pushes of a session's unfinished deliveries to itself that the terminal may have received.
+/// Returns the pushes of a session's unfinished deliveries that the terminal may have received. Omits those
+/// that it got as a member of a share.
 pub(crate) fn handed_out_to(txn: &Txn<'_>, no: TerminalNo) -> Result<Vec<PushId>, StoreError> {
     let own = rows(txn, no)?.into_iter().filter(|(_, row)| row.target == no && is_handed_out(row));
     Ok(own.map(|(_, row)| row.push).collect())

@@ -29,7 +29,7 @@ pub(crate) fn holder(
 pub(super) const NOWHERE: NodeId = NodeId(0);
 
 impl session::SessionRecord {
-    /// Returns whether the session was imported and has never had a connection.
+    /// Returns whether the session was created for an import or a bridge, and has never had a connection.
     pub fn is_imported(&self) -> bool {
         self.edge == NOWHERE
     }

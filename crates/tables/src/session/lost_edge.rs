@@ -1,8 +1,8 @@
 //! Handles the sessions of an edge that is dead: persistent sessions are detached, and the others end.
 //!
-//! The edge's row refuses the commands of a dead incarnation at once, and a new connection takes a session over whether
-//! or not it was detached. So the sessions can be handled later, in steps. They are first divided among their apps,
-//! which is cheap, so that the wills of one app do not delay those of another.
+//! This work can be deferred safely: apply already refuses the commands of a dead incarnation, and a new
+//! connection can take a session over whether or not it is detached. The sessions are first divided into one
+//! queue per app, so that the wills of one app do not delay those of another.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ use crate::{
     },
 };
 
-/// Below level 9: the maximum number of sessions that end, and of wills that are published, in the entry that declares
-/// their edge dead. The others become due at once.
+/// Below level 9: the maximum number of sessions that end, and of wills that are published, in the entry that
+/// declares their edge dead. The remaining ones are queued as due immediately.
 const ENDED_AT_ONCE_MAX: usize = 1_000;
 
 /// The maximum number of sessions between two checks of the budget. It is small because their wills may have large

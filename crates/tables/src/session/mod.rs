@@ -50,18 +50,14 @@ fn has_ended(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
     Ok(txn.read::<SessionRow>(&keys::session(no))?.is_none_or(|row| is_remnant(&row)))
 }
 
-/// The stored state of an MQTT session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRecord {
-    /// The session id.
     pub session: SessionId,
     /// The edge that holds its connection, or held it last.
     pub edge: NodeId,
-    /// The incarnation of that edge.
     pub incarnation: Incarnation,
-    /// That edge's number for the connection.
+    /// The number that the edge gave to the connection.
     pub bind_no: u64,
-    /// The session expiry interval in seconds.
     pub expiry_s: u32,
     /// When the connection ended, in log time, or `None` while the session is connected.
     pub detached_at_ms: Option<u64>,
@@ -91,13 +87,12 @@ impl From<SessionRow> for SessionRecord {
 }
 
 impl Tables {
-    /// Returns the session of a terminal.
     pub fn session(&self, no: TerminalNo) -> Option<SessionRecord> {
         self.ask(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
     }
 
-    /// Returns the edge of an earlier connection that holds the terminal's will and has no logged end yet. Only that
-    /// end decides whether the will is published.
+    /// If a connection before `next` has a will and its end is not logged yet, returns that connection's
+    /// edge. The caller must wait for that end, because only the end decides whether the will is published.
     pub fn will_held_at(&self, no: TerminalNo, next: &Holder) -> Option<NodeId> {
         self.ask(|view| {
             let Some(row) = read::<SessionRow>(view, &keys::session(no))? else { return Ok(None) };
@@ -116,9 +111,9 @@ impl Tables {
         let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return TerminalSet::new() };
         self.ask(|view| {
             let mut rows = view.db.steps(&keys::session(*first), keys::after(keys::session(*last)))?;
-            // The index of sessions by edge is checked first, because an edge's entries are adjacent there, unlike its
-            // session rows. While ending a dead incarnation's sessions is deferred, the index still lists them, and
-            // cannot be used.
+            // Check the index of sessions by edge first, because one edge's entries are adjacent there and
+            // its session rows are not. The index has no incarnations, so it cannot be used while deferred
+            // work has yet to remove the sessions of a dead incarnation.
             let is_index_current = view.agreed.deferred.items == 0
                 || !deferred::any_queue(view, |id| {
                     matches!(id, QueueId::Cluster | QueueId::LostSessions(_))
@@ -152,15 +147,14 @@ impl Tables {
 /// The session that a connection's terminal has before a command is applied.
 #[derive(Debug)]
 pub(crate) struct ExistingSession {
-    /// The terminal's number, if it has one.
     pub(crate) no: Option<TerminalNo>,
-    /// The terminal's session, if it has one.
     pub(crate) row: Option<SessionRow>,
     /// Whether the command's own connection holds the session.
     pub(crate) is_own: bool,
 }
 
-/// Finds the session of the holder's terminal. Refuses an unknown app, and a replaced connection or ended incarnation.
+/// Finds the session of the terminal that the connection `holder` belongs to. Refuses an unknown app, a
+/// connection that has been replaced, and a dead incarnation.
 pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSession, Refusal>, StoreError> {
     if app::find(txn, holder.app)?.is_none() {
         return Ok(Err(Refusal::UnknownApp));

@@ -36,8 +36,9 @@ pub(crate) fn add(
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => (no, row),
         ExistingSession { no, row, .. } => {
             if let Some(no) = no.filter(|_| row.is_some()) {
-                // The session belongs to another connection. Either that connection or this one is gone, and the commit
-                // of its end will remove its session in steps.
+                // The session belongs to another connection, and is too large to end in this entry. One of
+                // the two connections is already gone, and the command that records its end removes its
+                // session in steps.
                 if ending::needs_steps(txn, no)? {
                     return Ok(Applied::Refused(Refusal::Stale));
                 }
@@ -67,7 +68,8 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
     let ExistingSession { no: Some(no), row: Some(mut row), is_own: true } = found else {
         return Ok(answers::no_session(txn, found.no));
     };
-    // A member may still acknowledge what it holds for a share that it leaves ([MQTT-3.10.4-3]).
+    // A member that leaves a share may still acknowledge the pushes in flight to it ([MQTT-3.10.4-3]), so
+    // record that they may have been written.
     for (push, shares) in txn.handed.take().map(|handed| handed.pushes).unwrap_or_default() {
         written::record(txn, push, &shares)?;
     }

@@ -13,7 +13,6 @@ use fabric_core::mqtt::{Permissions, rules::Subject};
 
 use crate::storage::{error::StoreError, keys, txn::Txn};
 
-/// A will that is to be published.
 pub(super) struct DueWill {
     pub(super) will: Will,
     /// The id of the terminal that left the will, or `None` if the terminal is gone.

@@ -28,11 +28,10 @@ pub(crate) struct BlockSets {
     /// The terminals with application receipts, in the order of [`AppReceipt::ALL`]. These sets are independent of the
     /// delivery states, and a terminal can be in both.
     reported: [RoaringBitmap; 2],
-    /// The delivered terminals that were in the state *sent* before. The stored set of *sent* still contains them.
+    /// The terminals that went from *sent* to *delivered*. The stored set of *sent* still contains them.
     late: RoaringBitmap,
 }
 
-/// The result of recording application receipts.
 #[derive(Debug, Default)]
 pub(crate) struct Reported {
     /// How many of the reporting terminals are in the audience.
@@ -45,9 +44,7 @@ pub(crate) struct Reported {
 /// The terminals that were moved to a new state, by their previous state.
 #[derive(Debug, Default)]
 pub(crate) struct Settled {
-    /// The terminals that were pending.
     pub(crate) from_pending: RoaringBitmap,
-    /// The terminals that were in the state *sent*.
     pub(crate) from_sent: RoaringBitmap,
 }
 
@@ -163,7 +160,7 @@ pub(crate) fn by_block(set: &RoaringBitmap) -> Vec<(u16, RoaringBitmap)> {
         let block = (first >> 16) as u16;
         let last = first | 0xffff;
         let range = u32::from(block) << 16..=last;
-        // Intersecting with a mask costs the same however few values the block has, so up to 256 are copied one by one.
+        // Intersecting with a mask has a fixed cost, so copying is cheaper for up to 256 values.
         if set.range_cardinality(range.clone()) > 256 {
             let mut mask = RoaringBitmap::new();
             mask.insert_range(range);

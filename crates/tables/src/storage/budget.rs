@@ -1,10 +1,10 @@
 //! Limits the work of applying one log entry, where the amount of work depends on the stored data.
 //!
-//! The unit is a *row*: about the work of reading or writing one small row. All members must stop at the same point, so
-//! only explicit charges and changed rows count. The rows that apply really reads depend on its caches, and are counted
-//! only by the [meter](super::meter).
+//! The unit is a *row*: about the work of reading or writing one small row. All members must stop at the same
+//! point, so the budget counts only explicit charges and changed rows. It cannot count real reads, because
+//! those depend on each member's caches. The [meter](super::meter) counts them in debug builds.
 
-/// The rows that one entry may spend, unless a test chooses fewer. Apply depends on this.
+/// The budget of one entry in rows, unless a test chooses less. Apply depends on this.
 pub const STEP_ROWS: u32 = 4 * 1024;
 
 /// The rows of work that the current log entry may still spend. The budget is checked before each item of work, so the

@@ -15,7 +15,8 @@ use cluster_proto::{
 
 use super::{error::StoreError, keys, value::Stored as _};
 
-/// The most push ids that a bundle spans, and the most terminals that its audiences add up to. Apply depends on this.
+/// The limit on both the range of push ids in a bundle and the sum of its audience sizes. Apply depends on
+/// this.
 pub(crate) const BUNDLE_LEN_MAX: usize = 64;
 /// The bytes to allocate per push when encoding a bundle: the usual size with its terminals and an idempotency key.
 const SLOT_ROOM: usize = 72;
@@ -47,7 +48,6 @@ impl StoredPush {
     }
 }
 
-/// A bundle's row, and the id under which it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bundle {
     last: PushId,
@@ -86,7 +86,7 @@ pub(crate) struct NewSlot<'a> {
 /// One push's part of [`BundleAttributes`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attributes<'a> {
-    /// The audience names all its terminals by alias.
+    /// Whether every terminal of the audience was selected by alias.
     pub(crate) is_personal: bool,
     pub(crate) category: Option<&'a str>,
 }
@@ -252,8 +252,8 @@ impl Bundle {
         self.attributes.categories.iter().find(|(_, pushes)| pushes & bit != 0).map(|(name, _)| name.as_str())
     }
 
-    /// Returns the terminals of a push whose attributes say that it names all of them by alias. For any other push, the
-    /// terminals named by alias are in a separate row.
+    /// Returns the audience of a push if the bundle records that all of it was selected by alias. Otherwise
+    /// returns `None`, and any terminals that were selected by alias are in the row `keys::personal`.
     pub(crate) fn personal(&self, id: PushId) -> Option<TerminalSet> {
         let at = self.index_of(id).filter(|_| self.attributes.personal & self.bit(id) != 0)?;
         Some(self.row.targets[self.targets_of(at)].iter().map(|target| TerminalNo(target.no)).collect())
@@ -383,7 +383,8 @@ impl Bundle {
         })
     }
 
-    /// Returns the targets that are pending here and not in `later`, which must have the same slots.
+    /// Returns the targets that are pending in `self` and no longer in `later`, a newer version of this
+    /// bundle with the same slots.
     pub(super) fn settled_in(&self, later: &Self) -> impl Iterator<Item = OwedKey> {
         let pairs = self.targets().zip(&later.row.targets);
         let settled = pairs.filter(|((_, before), after)| is_pending(before) && !is_pending(after));

@@ -37,7 +37,6 @@ impl<'a> NewMessage<'a> {
     }
 }
 
-/// Builds the row that holds the messages of a bundle.
 #[derive(Debug)]
 pub(super) struct BundledMessages {
     bytes: Vec<u8>,
@@ -101,7 +100,6 @@ pub(crate) fn alone(id: PushId, message: &Message, provenance: Option<&Provenanc
     row.into_bytes()
 }
 
-/// Decodes the provenance of a push, if it has one.
 pub(crate) fn find_provenance(
     key: &[u8],
     row: &[u8],

@@ -24,7 +24,6 @@ const KEPT_ROWS_MAX: usize = 128 * 1024;
 /// How many bytes are buffered before they are hashed, because rows are short and the hash is fastest on long input.
 const HASHED_AT_ONCE: usize = 4 * 1024;
 
-/// The change to one key.
 #[derive(Debug)]
 pub(super) enum Change {
     Put(Value),
@@ -42,7 +41,6 @@ pub(super) enum Change {
     Filter(Box<FilterChunk>),
 }
 
-/// The write set of a transaction.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     rows: IndexMap<Key, Row, RandomState>,
@@ -59,7 +57,7 @@ pub(super) struct Changes {
 #[derive(Debug)]
 struct Row {
     change: Change,
-    /// The database does not have the key, so deleting the row again needs no tombstone.
+    /// Whether the database lacks the key. If this transaction then deletes the row, no tombstone is written.
     is_new: bool,
     is_touched: bool,
 }
@@ -90,7 +88,6 @@ pub(super) struct InOrder<'a> {
 }
 
 impl Changes {
-    /// Clears the changes for the next transaction.
     pub(super) fn clear(&mut self) {
         if self.rows.capacity() > KEPT_ROWS_MAX {
             *self = Self::default();
@@ -114,16 +111,16 @@ impl Changes {
         self.rows.get(key).map(|row| &row.change)
     }
 
-    /// Marks a key as changed by the current entry, and returns its change for the caller to overwrite. Pass
-    /// `is_absent` only if the row certainly does not exist at this point.
+    /// Marks a key as changed by the current entry, and returns its change for the caller to overwrite.
+    /// `is_absent` may be `true` only if the row certainly does not exist at this point.
     pub(super) fn touch(&mut self, key: Key, is_absent: bool) -> &mut Change {
         super::meter::count(0);
         let tag = tag_of(&key);
         let entry = self.rows.entry(key);
         let place = (tag, entry.index());
         let row = match entry {
-            // Leave `is_new` unchanged: a row that this transaction has deleted is absent, but may still be in the
-            // database.
+            // Ignore `is_absent` here. A row that this transaction has deleted is absent, but the database
+            // may still have it.
             Entry::Occupied(row) => {
                 let ordered = self.ordered[Family::of(row.key()) as usize].get_mut();
                 if row.index() < ordered.upto && row.get().is_gone() {
@@ -167,7 +164,7 @@ impl Changes {
     pub(super) fn net(&self) -> Vec<(&Key, &Change)> {
         let after_entries = self.touched.iter().filter(|(_, place)| *place >= self.runs.len());
         let mut places: Vec<Place> = self.runs.iter().chain(after_entries).copied().collect();
-        // The stable sort only has to merge the runs.
+        // Each run is sorted already, so the stable sort only has to merge them.
         sort(&self.rows, &mut places);
         let rows = places.into_iter().filter_map(|(_, place)| self.rows.get_index(place));
         rows.filter(|(_, row)| !row.is_gone()).map(|(key, row)| (key, &row.change)).collect()
@@ -177,7 +174,8 @@ impl Changes {
     /// scan of its family after the row was added.
     pub(super) fn in_order(&self, family: Family) -> InOrder<'_> {
         let ordered = &self.ordered[family as usize];
-        // A nested scan finds no new rows, so it does not borrow mutably while the outer scan reads.
+        // A scan may start inside another scan, which still borrows `ordered`. No row can have been added in
+        // between, so the inner scan skips this mutable borrow.
         if ordered.borrow().upto < self.rows.len() {
             let Ordered { places, upto } = &mut *ordered.borrow_mut();
             let new = self.rows[*upto..].iter().zip(*upto..);

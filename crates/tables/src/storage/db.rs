@@ -44,12 +44,11 @@ const ROWS_PASSED_MAX: usize = 12;
 /// How many consecutive deleted rows and tombstones a lookup with [`Db::brief_owed_steps`] skips before it gives up.
 const DELETED_PASSED_MAX: u64 = 256;
 
-/// An open database directory.
 pub(crate) struct Db {
     pub(super) rocks: DB,
     pub(crate) directory: PathBuf,
-    /// Where scans of each queue can start. Scans and commits both update this, but the view's lock keeps them from
-    /// running at the same time.
+    /// The first row of each queue, so that scans skip the tombstones before it. Scans and commits both
+    /// update this, but the view's lock keeps them from running at the same time.
     pub(super) scan_starts: Mutex<ScanStarts>,
 }
 
@@ -210,7 +209,6 @@ impl Db {
         Ok(Checkpoint::new(&self.rocks)?.create_checkpoint(directory)?)
     }
 
-    /// Returns a consistent view of the database that later writes do not change.
     pub(super) fn snapshot(&self) -> Snapshot<'_> {
         Snapshot { db: self, rocks: self.rocks.snapshot(), last_read: Mutex::default() }
     }
@@ -229,7 +227,6 @@ pub(crate) struct Steps<'a> {
 pub(crate) type Prefix = [u8; OWED_PREFIX_LEN];
 
 impl Steps<'_> {
-    /// Returns the value of a key.
     pub(crate) fn get(&mut self, key: &Key) -> Result<Option<&[u8]>, StoreError> {
         meter::count(0);
         let mut passed = 0;
@@ -290,7 +287,7 @@ pub(super) fn prefix(key: &[u8]) -> Prefix {
     std::array::from_fn(|at| key.get(at).copied().unwrap_or_default())
 }
 
-/// A consistent view of the database, from [`Db::snapshot`].
+/// A consistent view of the database, which later writes do not change.
 pub(crate) struct Snapshot<'a> {
     db: &'a Db,
     rocks: rocksdb::Snapshot<'a>,
@@ -522,7 +519,6 @@ fn sync_directory(directory: &Path) -> io::Result<()> {
 
 /// The reads that committed tables, snapshots and transactions all offer.
 pub(crate) trait Read {
-    /// Returns the value of a key.
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// Calls `look` with the value of a key, without copying a value that is in memory.
@@ -557,8 +553,11 @@ pub(crate) trait Read {
     }
 }
 
-/// Returns the lowest number in `low..high` from whose key on `is_early` accepts no row, or `high` if there is none.
-/// This is a binary search: `key_of` must ascend, and all early rows must precede the others. Numbers may lack a row.
+/// Finds by binary search the lowest number in `low..high` whose key sorts after every row that satisfies
+/// `is_early`. Returns `high` if there is none.
+///
+/// `key_of` must map higher numbers to later keys, and all rows that satisfy `is_early` must precede the
+/// others. A number need not have a row.
 pub(crate) fn first_not_early(
     tables: &impl Read,
     (mut low, mut high): (u64, u64),
@@ -577,7 +576,8 @@ pub(crate) fn first_not_early(
     Ok(high)
 }
 
-/// Returns the bundle whose range contains `id`, for an id that has no row.
+/// Returns the bundle whose range contains `id`. The caller must have checked that no row has the key of
+/// `id`.
 pub(super) fn bundle_after(db: &Db, id: PushId) -> Result<Option<StoredPush>, StoreError> {
     first_if_bundle(&db.iterator(&keys::push(id), end_of_bundles(id))?, id)
 }
@@ -603,7 +603,6 @@ pub(super) fn visit_rows(mut rows: DBRawIterator<'_>, visit: Visit<'_>) -> Resul
 /// A callback that receives a key and a value, and returns whether the scan continues.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, StoreError>;
 
-/// Reads and decodes the value of a key.
 pub(crate) fn read<T: Stored>(tables: &impl Read, key: &Key) -> Result<Option<T>, StoreError> {
     tables.show(key, |bytes| T::decode(key, bytes))?.transpose()
 }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{AppId, PushId, TerminalId, TerminalNo};
 
-/// The most consumers (terminals or shares) per app that are counted by name. Beyond that, the counts of the one whose
-/// backlog was full least recently move to an entry without a name.
+/// The most consumers (terminals or shares) per app that have their own counts. Beyond that, the consumer
+/// whose backlog was full longest ago is merged into `OfApp::others`.
 const NAMED_MAX: usize = 32;
 /// The most acknowledgement delays that are remembered: enough for the full publish lanes of four edges. The oldest are
 /// forgotten.
@@ -26,7 +26,6 @@ pub(crate) enum Overflow {
 /// How many pushes a full backlog has dropped, refused or delayed, and when it last did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Occurrences {
-    /// The number of pushes.
     pub count: u64,
     /// The log time of the last such push.
     pub last_at_ms: u64,
@@ -35,14 +34,12 @@ pub struct Occurrences {
 /// The pushes that have found one consumer's backlog full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FullBacklog {
-    /// The consumer's app.
     pub app: AppId,
-    /// The terminal's id, or `$share/NAME/FILTER`. `None` marks the sum over the app's consumers that exceed the limit
-    /// on names.
+    /// The terminal's id, or `$share/NAME/FILTER`. `None` marks the sum over the app's remaining consumers,
+    /// if there are too many to list.
     pub consumer: Option<TerminalId>,
     /// The pushes that were dropped as `over-quota`.
     pub dropped: Occurrences,
-    /// The pushes that were refused.
     pub refused: Occurrences,
     /// The messages whose acknowledgement was delayed.
     pub delayed: Occurrences,
@@ -81,7 +78,7 @@ impl Occurrences {
     }
 }
 
-/// The full backlogs and acknowledgement delays that one transaction has recorded. Its pushes bound the size.
+/// The full backlogs and acknowledgement delays that one transaction has recorded.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     backlogs: BTreeMap<(AppId, TerminalNo), FullBacklog>,
@@ -114,7 +111,7 @@ pub(super) struct FullBacklogs {
 
 #[derive(Debug, Default)]
 struct OfApp {
-    /// The backlogs that are counted by name. The one that was full most recently comes last.
+    /// The backlogs of individual consumers. The one that was full most recently comes last.
     named: VecDeque<FullBacklog>,
     others: Option<FullBacklog>,
 }

@@ -16,7 +16,6 @@ const BLOB_AGE_CUTOFF: f64 = 0.25;
 /// The first and the last key of a range. `None` leaves that side unbounded.
 pub(crate) type KeyRange = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// The disk usage of one column family.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     /// Bytes of the table files, and of the blobs that they refer to.
@@ -25,7 +24,6 @@ pub(crate) struct Usage {
     pub(crate) values: u64,
     /// Tombstones, in files and in memory.
     pub(crate) deletions: u64,
-    /// Bytes of all blob files.
     pub(crate) blob_bytes: u64,
     /// Bytes of blobs that no table file refers to.
     pub(crate) blob_garbage: u64,

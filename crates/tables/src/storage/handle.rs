@@ -36,7 +36,6 @@ pub struct Tables {
 struct Shared {
     /// Locked for writing only to commit a transaction or to replace the database.
     view: RwLock<View>,
-    /// The error of the first read that failed.
     failure: Mutex<Option<StoreError>>,
     /// When apply began to wait for the disk, if it is waiting.
     waits_since: Mutex<Option<Instant>>,
@@ -59,7 +58,6 @@ impl Tables {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Returns the position of the last applied entry.
     pub fn applied(&self) -> Position {
         self.view().applied()
     }
@@ -90,8 +88,8 @@ impl Tables {
         self.shared.full_backlogs.lock().since(since_ms)
     }
 
-    /// Returns the push ids in `first..=last` of terminals' messages that have recently entered a full backlog, each
-    /// with the milliseconds by which its acknowledgement should be delayed.
+    /// Returns the messages with push ids in `first..=last` that terminals have recently published into a
+    /// full backlog. Each comes with the milliseconds by which to delay its acknowledgement.
     pub fn delays(&self, first: PushId, last: PushId) -> Vec<(PushId, u16)> {
         self.shared.full_backlogs.lock().delays(first, last)
     }
@@ -149,8 +147,8 @@ impl Tables {
         self.shared.view.write()
     }
 
-    /// Waits until the database accepts writes. Call this before taking the write lock: readers, which include
-    /// heartbeats, must not wait for the disk.
+    /// Waits until the database accepts writes. Call this before taking the view's write lock. Otherwise a
+    /// slow disk would block all readers, and heartbeats read the tables too.
     pub(crate) fn wait_for_room(&self, db: &Db) -> Result<(), StoreError> {
         *self.shared.waits_since.lock() = Some(Instant::now());
         let waited = db.wait_for_room();

@@ -15,8 +15,8 @@ pub(crate) struct Key(Bytes);
 
 #[derive(Clone)]
 enum Bytes {
-    /// The bytes, padded with zeros, and then their length. This form sorts like the keys themselves, because a key
-    /// sorts before all longer keys that begin with it.
+    /// The bytes, padded with zeros, followed by their length. These arrays sort like the keys themselves: if
+    /// two keys are equal after padding, such as `[1]` and `[1, 0]`, the length puts the shorter one first.
     Short([u8; SHORT_LEN_MAX + 1]),
     Long(Vec<u8>),
 }
@@ -95,7 +95,8 @@ impl Ord for Key {
         match (&self.0, &other.0) {
             (Bytes::Short(one), Bytes::Short(other)) => {
                 let compare = |at: usize| word(one, at).cmp(&word(other, at));
-                // The last two words share a byte, which is known to be equal when the last word is compared.
+                // The array has 47 bytes, so the third word overlaps the second by one byte. That byte is
+                // already known to be equal.
                 compare(0).then_with(|| compare(16)).then_with(|| compare(SHORT_LEN_MAX + 1 - 16))
             }
             _ => self[..].cmp(&other[..]),

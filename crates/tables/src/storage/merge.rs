@@ -3,10 +3,10 @@
 //! Receipts are written as small operands instead of rewriting the whole set (measured: 0.03 CPU-µs per receipt,
 //! against 2.8 with one row per receipt).
 //!
-//! Reads must merge all unflushed operands. Counting a push's terminals took 195 ms over many operands, against 8 ms
-//! over at most 64, so a transaction writes a state's whole set for about one change in 64. Using RocksDB's
-//! `max_successive_merges` instead would cost two thirds of apply's time, because past that bound every write reads all
-//! operands.
+//! A read must merge all unflushed operands: counting a push's terminals took 195 ms over many operands,
+//! against 8 ms over at most 64. So about one change in 64 writes the whole set of a delivery state, which
+//! makes the earlier operands obsolete. RocksDB's `max_successive_merges` would cost two thirds of apply's
+//! time instead, because past that bound every write reads all operands.
 //!
 //! RocksDB calls the operator during reads, flushes and compactions, with whatever bytes are on disk. A panic or `None`
 //! would block the database permanently. So input that cannot be parsed produces [`DAMAGED`], which a later read
@@ -19,7 +19,6 @@ use rocksdb::MergeOperands;
 /// The result of a union with an invalid part. It is not a valid set either, so readers detect the damage.
 const DAMAGED: &[u8] = &[0];
 
-/// Returns the union of the existing set and all operands.
 pub(super) fn union(_key: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
     Some(union_of(existing.into_iter().chain(operands)))
 }

@@ -17,7 +17,6 @@ thread_local! {
 pub struct Meter(u64);
 
 impl Meter {
-    /// Starts counting.
     pub fn start() -> Self {
         Self(total())
     }

@@ -15,7 +15,7 @@ pub(crate) struct Noted {
     pub(super) tally: Tally,
 }
 
-/// The app, the push and the receipt kind that a note belongs to.
+/// The app, the push and the receipt kind (`ReceiptKind::code`) of a [`Note`].
 pub(crate) type About = (AppId, PushId, u8);
 
 /// What is counted for metrics and reports, and not stored.

@@ -22,9 +22,9 @@ const MEMTABLES_LEN_MAX: usize = 256 * 1024 * 1024;
 
 const BLOCK_CACHE_LEN: usize = 128 * 1024 * 1024;
 
-/// (tombstones, window): a file of owed rows with this many tombstones in a window of consecutive rows is compacted
-/// soon, not only when its level is full. Settling a push deletes owed rows, and each scan for a terminal's backlog
-/// must skip their tombstones (measured: 450 µs instead of 80 per connecting terminal, after 10,000 broad pushes were
+/// (tombstones, window): RocksDB compacts a file of owed rows early if any window of consecutive rows has
+/// this many tombstones. Settling a push deletes owed rows, and each scan for a terminal's backlog must skip
+/// their tombstones (measured: 450 µs instead of 80 per connecting terminal, after 10,000 broad pushes were
 /// settled).
 const DELETIONS: (usize, usize) = (256, 512);
 
@@ -103,7 +103,7 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.set_blob_cache(cache);
         }
         Family::Owed => {
-            // Most of these rows are deleted before their first compaction.
+            // Do not compress level 0, because most of these rows are deleted before their first compaction.
             options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
             let (deletions, rows) = DELETIONS;
             options.add_compact_on_deletion_collector_factory(rows, deletions, 0.0);

@@ -2,10 +2,8 @@
 
 use cluster_proto::PushId;
 
-/// The position of an entry in the Raft log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryPosition {
-    /// Raft term.
     pub term: u64,
     /// Log index; 0 before the first entry.
     pub index: u64,
@@ -14,9 +12,7 @@ pub struct EntryPosition {
 /// The last entry that the tables have applied, with the counters and the digest after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// Raft term of the last entry applied.
     pub term: u64,
-    /// Log index of that entry.
     pub index: u64,
     /// How many commands were applied.
     pub commands: u64,

@@ -1,7 +1,7 @@
 //! The transaction in which apply works: an overlay over the committed tables.
 //!
-//! Apply reads its own writes. One transaction applies a *slice* of one or more log entries. Nothing reaches the
-//! database until all of them are done, and then the changes are written as one batch, sorted by key.
+//! Apply reads its own writes. One transaction applies one or more log entries. Nothing reaches the database
+//! until all of them are done, and then the changes are written as one batch, sorted by key.
 //!
 //! At the end of each entry, its changes are hashed into the digest chain. The digest therefore depends only on the
 //! entries, and never on how they were grouped into transactions.
@@ -62,11 +62,9 @@ const UNION_ROOM: usize = 64;
 pub(crate) struct Workspace {
     changes: Changes,
     stored: RefCell<RowCache>,
-    /// A buffer for encoding values.
     scratch: Vec<u8>,
 }
 
-/// The transaction for log entries that are applied and committed together.
 pub(crate) struct Txn<'a> {
     db: &'a Db,
     cache: &'a Mutex<BlockCache>,
@@ -88,9 +86,10 @@ pub(crate) struct Txn<'a> {
     pub(crate) users_left: Vec<(AppId, TerminalNo)>,
     /// The pushes in flight to terminals whose user changes or whose session ends, as the current command lists them.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
-    /// The terminals of a push whose audience is resolved at release, if the current command carries them.
+    /// The late audience of a push as the leader has resolved it, if the current command carries one.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
-    /// The pushes that were waiting for a user's next terminal, if the current command has given the user one.
+    /// The pushes that wait for a device of a user to whom the current command has given one. They are
+    /// released when the command ends.
     pub(crate) users_found: Vec<PushId>,
     /// The app and first push id of the `keys::span` row that this transaction last ensured, so that it is not looked
     /// up for every push.
@@ -98,7 +97,8 @@ pub(crate) struct Txn<'a> {
     /// The blocks of broad pushes that this transaction has read or created, with its changes. They enter the block
     /// cache at commit.
     blocks: RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
-    /// Changes to blocks that were not read. They are replayed if the transaction reads the block later.
+    /// The changes that `settle_unread` has made to blocks without loading them. They are replayed if the
+    /// transaction loads such a block later.
     unread: RefCell<Unread>,
     /// The blocks whose audience this transaction has stored.
     new_blocks: Vec<(PushId, u16)>,
@@ -119,7 +119,6 @@ pub(crate) struct Outcome {
     pub(super) outdated: Vec<(PushId, u16)>,
     pub(super) new_blocks: Vec<(PushId, u16)>,
     pub(super) share_changes: Vec<ShareChange>,
-    /// Apps whose rows changed.
     pub(super) apps: Vec<AppId>,
     /// The apps whose [`keys::app_has_quiet_hours`] row changed, each with whether that row exists now.
     pub(super) quiet_flags: Vec<(AppId, bool)>,
@@ -174,18 +173,16 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Returns the cluster's level.
     pub(crate) fn level(&self) -> Level {
         self.agreed.level
     }
 
-    /// Returns whether the cluster's level has this feature. Every change in apply's behaviour must be guarded by one, so
-    /// that tables at a lower level are treated exactly as the older version treats them.
+    /// Returns whether the cluster's level has this feature. Every change in apply's behaviour must be behind
+    /// such a check, so that old and new versions compute the same tables.
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.agreed.level.has(feature)
     }
 
-    /// Returns the cluster settings.
     pub(crate) fn settings(&self) -> ClusterSettings {
         self.agreed.settings
     }
@@ -323,7 +320,7 @@ impl<'a> Txn<'a> {
         self.owed_counts.get(&no).map_or_else(|| self.read(&keys::owed_count(no)), |count| Ok(*count))
     }
 
-    /// Stores a terminal's count of owed pushes, or deletes it.
+    /// Stores a terminal's count of owed small pushes. `None` deletes the row.
     pub(crate) fn store_owed_count(&mut self, no: TerminalNo, count: Option<u32>) {
         self.owed_counts.insert(no, count);
     }
@@ -367,7 +364,6 @@ impl<'a> Txn<'a> {
     }
 
     pub(crate) fn finish(mut self) -> Result<Outcome, StoreError> {
-        // A recovery changes the tables without a log entry, so `finish_entry` may not have written the counts.
         self.write_owed_counts();
         self.put(keys::head(), &self.head.clone());
         let changes_login_counts = self.work.changes.get(&keys::login_counts()).is_some();
@@ -420,8 +416,9 @@ impl<'a> Txn<'a> {
                         Some(mut whole) => batch.put_cf(family, key, encode_set(&mut whole)),
                         None => batch.merge_cf(family, key, encode_set(&mut earlier.clone())),
                     },
-                    // Write no tombstone for a `withdrawn` row that the database never had. Most pushes settle in the
-                    // entry that withdraws them, and scans for the other few would have to skip their tombstones.
+                    // Write no tombstone for a `keys::withdrawn` row that the database never had. Most such
+                    // rows are created and deleted in one entry, and scans for the few that remain would have
+                    // to skip the tombstones.
                     _ if key.starts_with(&withdrawns) && self.db.get(key)?.is_none() => {}
                     Change::Delete | Change::Set(_) | Change::Filter(_) => {
                         self.work.stored.borrow_mut().set(key, None);
@@ -525,7 +522,8 @@ impl Read for Txn<'_> {
         let changes = self.work.changes.in_order(Family::of(from));
         let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
-        // The meter does not count deleted rows, or its count would depend on whether the deletion is committed.
+        // Count the seek. Deleted rows are not counted, because this loop sees only those whose deletion is
+        // uncommitted.
         meter::count(0);
         let mut visit = |key: &[u8], bytes: &[u8]| {
             meter::count(bytes.len());

@@ -30,14 +30,12 @@ use super::error::StoreError;
 /// The bytes of a value. Most values fit inline.
 pub(crate) type Value = SmallVec<u8, 48>;
 
-/// A type that is stored as a value in the tables.
 pub(crate) trait Stored: Serialize + DeserializeOwned {
     /// The name of this kind of value in error messages.
     const NAME: &'static str;
     /// The version byte of the encoding.
     const VERSION: u8 = 1;
 
-    /// Encodes the value.
     fn encode(&self) -> Vec<u8> {
         self.encode_in(Vec::with_capacity(64))
     }
@@ -197,7 +195,6 @@ stored! {
     cluster_proto::rows::CutOffCount => "count of cut-offs",
 }
 
-/// Decodes a stored set.
 pub(crate) fn decode_set(key: &[u8], bytes: &[u8]) -> Result<RoaringBitmap, StoreError> {
     parse_set(bytes).ok_or_else(|| StoreError::damaged("set", key))
 }

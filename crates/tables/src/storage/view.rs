@@ -32,7 +32,6 @@ use super::{
     young::Young,
 };
 
-/// The committed tables at one position.
 #[derive(Debug)]
 pub(crate) struct View {
     pub(crate) db: Arc<Db>,
@@ -163,8 +162,8 @@ impl View {
         Ok(())
     }
 
-    /// Reloads an app. Apps must be reloaded in ascending order, because a deleted app's name can pass to a new app,
-    /// which has a higher number.
+    /// Reloads an app. Call this in ascending order of app id. If a new app has taken the name of a deleted
+    /// one, reloading the deleted app last would remove that name.
     fn read_app(&mut self, app: AppId) -> Result<(), StoreError> {
         if let Some(before) = self.apps.remove(&app) {
             self.app_names.remove(&before.name);

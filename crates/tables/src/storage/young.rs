@@ -73,7 +73,6 @@ impl Young {
         self.bundles.get(at).map(|(_, bundle)| bundle)
     }
 
-    /// Returns the bundle whose range contains `id`.
     pub(super) fn covering(&self, id: PushId) -> Option<&Arc<Bundle>> {
         self.get(self.position(id)).filter(|bundle| bundle.covers(id))
     }

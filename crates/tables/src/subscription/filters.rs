@@ -11,7 +11,6 @@ use crate::storage::{cache::memory::Subscribers, db::Read, error::StoreError, ke
 /// The flags that the index stores for each subscriber of a filter.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Marks {
-    /// The subscriber is granted QoS 0.
     pub(crate) qos0: bool,
     /// The subscriber has set No Local, so it does not receive its own messages.
     pub(crate) no_local: bool,

@@ -57,7 +57,6 @@ pub(super) fn insert(
     Ok(before.is_none())
 }
 
-/// The result of [`remove`].
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
     /// Whether the session had the subscription.

@@ -26,13 +26,11 @@ const LEN_MAX: usize = 512 * 1024;
 /// One subscription of one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscriber {
-    /// The session's number.
     pub no: TerminalNo,
     /// The session's client id.
     pub id: TerminalId,
     /// The filter, including any `$share/NAME/`.
     pub filter: String,
-    /// The granted QoS.
     pub qos: Qos,
 }
 
@@ -47,7 +45,6 @@ pub struct SubscriberCursor {
     pub member: u32,
 }
 
-/// A page of subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriberPage {
     /// The subscriptions, sorted by the length and then the bytes of the filter without `$share/NAME/`, and then by the

@@ -30,26 +30,21 @@ use crate::{
     terminal::numbers,
 };
 
-/// The prefix of every shared subscription's filter.
 const SHARE: &str = "$share/";
 
 impl Tables {
-    /// Returns whether any app has a share.
     pub fn has_shares(&self) -> bool {
         !self.view().shares.is_empty()
     }
 
-    /// Returns whether this app has a share.
     pub fn app_has_shares(&self, app: AppId) -> bool {
         self.view().shares.has_any_of(app)
     }
 
-    /// Returns whether a number belongs to a share.
     pub fn is_share(&self, no: TerminalNo) -> bool {
         !no.is_registered() && self.view().shares.contains(no)
     }
 
-    /// Returns the numbers of all shares.
     pub fn share_numbers(&self) -> TerminalSet {
         self.view().shares.numbers()
     }

@@ -110,7 +110,6 @@ pub(crate) fn aliased(
     aliases: &[String],
 ) -> Result<BTreeMap<u16, RoaringBitmap>, StoreError> {
     let mut sets = BTreeMap::<u16, RoaringBitmap>::new();
-    // Skip duplicates, because reading an alias again would only delay apply.
     for alias in aliases.iter().collect::<BTreeSet<_>>() {
         tables.scan_prefix(&keys::aliased_blocks(app, alias), &mut |key, bytes| {
             let block = keys::block_of(key).ok_or_else(|| StoreError::damaged("set", key))?;

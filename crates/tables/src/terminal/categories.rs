@@ -1,6 +1,7 @@
 //! Stores the category of a push, and each category's opt-out list.
 //!
-//! Entries are also kept by name and by terminal, so the cost of a sign-in does not grow with the app's categories.
+//! The lists are also indexed by terminal id or alias, and by terminal number, so the cost of a sign-in does
+//! not grow with the app's categories.
 
 use std::collections::BTreeSet;
 

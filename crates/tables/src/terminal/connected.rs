@@ -1,4 +1,4 @@
-//! Stores which terminals may have a connection to which pushes are written.
+//! Stores the connected set: the terminals that may have a connection to which pushes are written.
 //!
 //! From this set, apply knows which terminals may have a push that no receipt has reported yet, and a new leader knows
 //! the terminals of an edge that never resumes. The rows are small, because every connect and disconnect rewrites one.
@@ -18,7 +18,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns all terminals that count as connected.
     pub fn connected(&self) -> TerminalSet {
         self.ask(all)
     }
@@ -29,7 +28,6 @@ impl Tables {
     }
 }
 
-/// Applies `RecordConnected`.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     connected: &TerminalSet,
@@ -56,7 +54,6 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// Returns all terminals that count as connected, like [`Tables::connected`].
 pub(crate) fn all(tables: &impl Read) -> Result<TerminalSet, StoreError> {
     let mut all = RoaringBitmap::new();
     tables.scan_prefix(&keys::all_connected(), &mut |key, bytes| {
@@ -67,7 +64,7 @@ pub(crate) fn all(tables: &impl Read) -> Result<TerminalSet, StoreError> {
     Ok(all.into())
 }
 
-/// Returns those of `terminals` that count as connected.
+/// Returns those of `terminals` that are in the connected set.
 pub(crate) fn among(tables: &impl Read, terminals: &TerminalSet) -> Result<TerminalSet, StoreError> {
     let (terminals, mut found) = (terminals.bitmap(), RoaringBitmap::new());
     for first in rows(&terminals) {

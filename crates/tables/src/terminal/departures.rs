@@ -18,9 +18,9 @@ pub(crate) const KEPT_MS: u64 = 300_000;
 /// The terminals that a user has left since a given log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// The terminals that no longer get the earlier pushes to their former alias.
+    /// The terminals whose alias has changed. They must not get an earlier push that selected them by alias.
     pub(crate) left: RoaringBitmap,
-    /// The terminals that no longer get any earlier push.
+    /// The terminals whose user was signed out. They must not get any earlier push.
     pub(crate) signed_out: RoaringBitmap,
 }
 

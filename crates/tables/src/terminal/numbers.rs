@@ -171,7 +171,7 @@ fn put_row(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attri
     txn.put(keys::terminal(no), &row);
 }
 
-/// Stops a temporary number from being freed after the next purges, because its client is using it again.
+/// Removes a temporary number from the queue of numbers to free, because its client is using it again.
 fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
     if let Some(upto) = row.waits_for.take() {
@@ -183,7 +183,8 @@ fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
 
 fn give_back(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-        // The id may map to another number since the client was registered, and a share's id has no mapping.
+        // Delete the mapping from the id only if it leads to this number. A client that was registered
+        // meanwhile has another number, and a share has no mapping.
         if find(txn, row.app, &row.id)? == Some(no) {
             txn.delete(keys::terminal_id(row.app, &row.id));
         }

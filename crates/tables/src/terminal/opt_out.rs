@@ -1,10 +1,12 @@
 //! Stores the opt-out list of an app, and an index of the terminals that the list currently matches.
 //!
-//! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias on the
-//! list matches all its [spellings]. Besides this general list, each of the app's [categories] has one.
+//! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias
+//! on the list matches all its Unicode [spellings]. Besides this general list, each of the app's [categories]
+//! has one.
 //!
-//! An opt-out takes effect at once. After an opt-in, a terminal leaves the index when it has been checked against the
-//! rest of the list, which for a widely shared alias is [deferred](crate::deferred).
+//! An opt-out takes effect at once. An opt-in must first check each terminal against the rest of the list,
+//! because the list may have both its id and its alias. For an alias with many terminals, those checks are
+//! [deferred](crate::deferred).
 
 use std::collections::BTreeSet;
 
@@ -75,8 +77,8 @@ impl Tables {
     pub fn may_decline(&self, app: AppId, no: TerminalNo) -> bool {
         no.is_registered()
             && self.ask(|view| {
-                // While work is deferred, the categories of a terminal with a widely shared alias may not be stored
-                // yet.
+                // Deferred work may not have stored this terminal's categories yet, if its alias has many
+                // terminals.
                 let has_category = view.agreed.has_categories
                     && (view.agreed.deferred.items > 0 || categories::has_any(view, app, no)?);
                 Ok(has_category || !among(view, app, &TerminalSet::one(no))?.is_empty())
@@ -154,7 +156,8 @@ pub(crate) fn on_either_list_cached(
     Ok(out)
 }
 
-/// Returns whether [`on_either_list`] finds any of a few terminals. `has_general` is the app's [`is_used`].
+/// Returns whether [`on_either_list`] would find any of `terminals`. Meant for small sets. `has_general` is
+/// the result of [`is_used`] for the app.
 #[inline]
 pub(crate) fn stops_any(
     txn: &mut Txn<'_>,
@@ -287,8 +290,8 @@ fn notify_leader(txn: &mut Txn<'_>, app: AppId, opted_out: &RoaringBitmap) {
     }
 }
 
-/// Tells the leader that a terminal's new alias has opted it out. Unlike [`notify_leader`], extends the previous hint
-/// if it can, so that the terminals of one command share one.
+/// Tells the leader that a terminal is opted out because of its new alias. Unlike [`notify_leader`], this
+/// extends the previous hint if it can, so that a command for many terminals emits only one hint.
 pub(super) fn notify_leader_of(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) {
     if !txn.has(Feature::PromptOptOuts) {
         return;

@@ -1,8 +1,8 @@
 //! Stores which login identity owns each terminal id.
 //!
-//! Devices may log in with ever new ids, which would grow the table without bound. So the owner of an unregistered id
-//! is queued for a later check that removes it if it is unused, and each such login performs some of the checks that
-//! are due.
+//! Devices may log in with a new id each time, which would grow the table without bound. So the owner of an
+//! unregistered id is queued for a later check, which removes the owner if the id is no longer used. Each
+//! login with an unregistered id performs some of the checks that are due.
 
 use cluster_proto::{
     AppId, TerminalId,
@@ -26,7 +26,6 @@ use crate::{
 const CHECKS_PER_LOGIN: usize = 16;
 
 impl Tables {
-    /// The owner of a terminal.
     pub fn owner(&self, app: AppId, id: &TerminalId) -> Option<OwnerRow> {
         self.ask(|view| read(view, &keys::owner(app, id)))
     }
@@ -43,7 +42,6 @@ pub(crate) fn after_login(
     Ok(claimant.take(row.as_ref().map(|row| &row.owner)))
 }
 
-/// Stores the owner after a login.
 pub(crate) fn record(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, owner: Owner) -> Result<(), StoreError> {
     let before = txn.read::<OwnerRow>(&keys::owner(app, id))?;
     if is_registered(txn, app, id)? || before.as_ref().is_some_and(|row| row.unused_at_ms.is_none()) {

@@ -1,9 +1,9 @@
 //! Stores the profiles of terminals, and the indexes from a language, time zone or quiet hours to terminals.
 //!
-//! Terminals choose their own language and time zone, so the number of distinct values is not limited: some terminals
-//! could use up such a limit for the others. Zones are bounded by the zone database. Languages are never enumerated: a
-//! terminal is indexed under each of its language's [`fallbacks`], and a push looks up only the language tags of its
-//! texts.
+//! The number of distinct languages and time zones has no limit, because terminals choose these values, and a
+//! few terminals could use up a limit for all others. No limit is needed: zones are bounded by the zone
+//! database, and languages are never enumerated. A terminal is indexed under each of its language's
+//! [`fallbacks`], and a push looks up only the language tags of its texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -24,8 +24,9 @@ impl Tables {
         })
     }
 
-    /// Returns how many profile changes this node has counted, and the terminals affected by the changes after the
-    /// first `count`, if those are still known. Changes are counted only once the cluster has had quiet hours.
+    /// Returns how many profile changes this node has counted, and the terminals that have changed since that
+    /// number was `count`. The terminals are `None` if they are no longer known. Changes are counted only
+    /// once the cluster has had quiet hours.
     ///
     /// A change of an app's defaults counts as a change whose terminals are unknown.
     pub fn profile_changes(&self, count: Option<u64>) -> (u64, Option<TerminalSet>) {

@@ -87,7 +87,6 @@ pub(crate) fn set(
     }
 }
 
-/// Replaces a user's record.
 pub(crate) fn store(
     txn: &mut Txn<'_>,
     app: AppId,

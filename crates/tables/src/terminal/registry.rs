@@ -31,15 +31,11 @@ const ATTRIBUTES_PER_EFFECT_MAX: usize = 128;
 /// A terminal with a registered or temporary number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TerminalRecord {
-    /// The terminal's number.
     pub no: TerminalNo,
-    /// The app that the terminal belongs to.
     pub app: AppId,
-    /// The terminal's id.
     pub id: TerminalId,
     /// The tags, as sorted `(key, value)` pairs.
     pub tags: Vec<(String, String)>,
-    /// The alias, if the terminal has one.
     pub alias: Option<String>,
     /// When the terminal was registered or got its temporary number, in log time.
     pub registered_at_ms: u64,
@@ -56,7 +52,6 @@ impl Tables {
         })
     }
 
-    /// Returns a terminal by its number.
     pub fn terminal_by_no(&self, no: TerminalNo) -> Option<TerminalRecord> {
         self.ask(|view| terminal(view, no))
     }
@@ -161,7 +156,7 @@ pub(super) fn apply_record(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), Stor
     relabel(txn, no, row, own)
 }
 
-/// Gives a terminal new attributes of its own.
+/// Replaces a terminal's own attributes, lays its user's record over them, and updates the indexes.
 fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, own: Attributes) -> Result<(), StoreError> {
     let attributes = overlay::apply(txn, row.app, no, own)?;
     attributes::follow(txn, row.app, no, &row.attributes, &attributes)?;
@@ -176,7 +171,7 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, own: Attributes)
         }
     }
     txn.put(keys::terminal(no), &TerminalRow { attributes, ..row });
-    // Without a login configuration, no ACL rule can refer to an attribute.
+    // The hint only makes edges re-evaluate ACL rules, and without a login configuration there are none.
     if txn.get(&keys::login_counts())?.is_none() {
         return Ok(());
     }
@@ -213,7 +208,8 @@ pub(crate) fn clear_alias(
         let attributes = Attributes { alias: None, ..sign_ins::inherited(txn, no, &own, Some(""))? };
         relabel(txn, no, row, attributes)?;
     }
-    // A retry that names the old alias must not remove the next user's address.
+    // Without `only`, log out even if the terminal had no alias. A command with `only` may be a late retry,
+    // and must not remove the next user's wake address.
     if only.is_none() {
         log_out(txn, app, no)?;
     }
@@ -266,7 +262,6 @@ pub(crate) fn change_values(
     Ok(Applied::Changed { changed, full, next: None })
 }
 
-/// Returns the attributes after a change.
 fn changed_by(change: &AttributeChange, values: &ValueChange, before: &Attributes) -> Attributes {
     let goes = |key: &String| change.remove.contains(key) || change.set.iter().any(|(set, _)| set == key);
     let kept = before.tags.iter().filter(|(key, _)| !goes(key));

@@ -18,9 +18,7 @@ use crate::{
 /// Whether a terminal may be connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
-    /// The terminal may be connected.
     Admitted,
-    /// The terminal's credential is revoked.
     Revoked,
     /// The app does not exist or is deleted. This is also the result if the tables cannot be read, so that nobody is
     /// admitted then.

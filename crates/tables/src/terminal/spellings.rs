@@ -49,7 +49,7 @@ fn variants(key: &str, value: &str) -> BTreeSet<(String, String)> {
     all.into_iter().filter(|variant| *variant != given).collect()
 }
 
-/// Whether apply looks for other spellings.
+/// Returns whether the cluster's level treats all spellings of an alias as equal in opt-outs.
 fn is_active(txn: &Txn<'_>) -> bool {
     txn.has(Feature::UserIndex)
 }

@@ -27,7 +27,7 @@ use crate::{
 const SCAN_GAP_MAX: u32 = 8;
 /// The fewest addresses for which a scan is cheaper than separate lookups.
 const SCAN_LEN_MIN: usize = 8;
-/// The most links that `successors` follows. Apply depends on this.
+/// The longest chain of terminals that `successors` follows. Apply depends on this.
 const SUCCESSORS_MAX: usize = 8;
 /// An authority that no app's [`Validity`] covers, which makes an address void.
 const NO_AUTHORITY: WakeAuthority = WakeAuthority { app_revoked_until: u64::MAX, signed_by: None };
@@ -144,8 +144,8 @@ pub(crate) struct PreviousHolder {
     pub(crate) was_native: bool,
 }
 
-/// Stores a terminal's address. If another terminal had that address, returns it. That terminal loses its inbox secret
-/// too, because the device has changed its identity.
+/// Stores a terminal's address. If another terminal had that address, returns that terminal. It loses the
+/// address and its inbox secret, because the device now uses a different terminal id.
 pub(crate) fn put(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -158,7 +158,7 @@ pub(crate) fn put(
         let was_native = is_native(txn, holder)?;
         if was_native {
             txn.put(keys::successor(app, holder), &SuccessorRow { no, is_current: true });
-            // Remove the new holder's own link, so that the links form no cycle.
+            // Remove the successor of the terminal that gets the address, so that successors form no cycle.
             txn.delete(keys::successor(app, no));
         }
         previous = Some(PreviousHolder { no: holder, was_native });
@@ -247,7 +247,8 @@ pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(
     if txn.has(Feature::SignIns)
         && let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(no))?
     {
-        // After a revocation or a change of user, credentials are dated ahead of the clock.
+        // After a revocation or a change of user, a credential's issue time can be ahead of the clock. The
+        // current time would not cover such a credential.
         let issued_until = match txn.has(Feature::UserRecords) {
             true => revocations::credential_date(txn, app, &terminal.id, &sign_ins::row(txn, no)?)?,
             false => txn.true_ms() / 1_000,

@@ -12,7 +12,6 @@ use crate::Refusal;
 pub const TAGS: [(&str, &str); 4] = [("os", "tv"), ("os", "phone"), ("vip", "yes"), ("vip", "")];
 pub const ALIASES: [&str; 3] = ["u1", "u2", "u 3"];
 
-/// The tags and alias of a terminal.
 pub type Attributes = (Vec<(String, String)>, Option<String>);
 
 /// Returns random attributes, with each tag key at most once.

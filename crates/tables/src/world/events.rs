@@ -1,4 +1,4 @@
-//! Generates random commands about events, from edges that contradict each other.
+//! Generates commands about events, including connects and disconnects that contradict each other.
 
 use cluster_proto::{
     AppId, Audience, Epoch, PushKind,

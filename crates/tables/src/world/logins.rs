@@ -1,4 +1,4 @@
-//! Generates random commands about logins.
+//! Generates commands about logins.
 
 use cluster_proto::{
     AppId, TerminalId,

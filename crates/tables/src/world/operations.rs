@@ -141,8 +141,8 @@ impl Generator {
         (position, batch)
     }
 
-    /// Sometimes returns the releases of waiting pushes, and a new push whose late audience is already resolved, as by
-    /// the leader. Uses no randomness.
+    /// In every 20th entry, returns commands that release the waiting pushes and accept a new one. They carry
+    /// late audiences that are already resolved, as the leader would propose them. Uses no randomness.
     fn resolved(&self, at_ms: u64) -> Vec<CommandBody> {
         let mut push =
             accept(message(PushKind::Identity, "a", None), Audience::Users(Box::new(Audience::All)));
@@ -436,7 +436,7 @@ impl Generator {
     }
 }
 
-/// Returns a change of settings that depends on a revision. Every other one is outdated.
+/// Returns an `IfUnchanged` command. For odd values of `turn`, its revision is outdated.
 fn edit(turn: u64) -> CommandBody {
     let (action, app, what) = ("app.update".to_owned(), String::new(), turn.to_string());
     let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };

@@ -1,4 +1,4 @@
-//! Generates random commands that affect which terminals and remote brokers a push reaches.
+//! Generates commands that affect which terminals and remote brokers a push reaches.
 
 use cluster_proto::{
     AppId, Audience, Message, PushId, PushKind, Qos, TerminalId, TerminalNo,
@@ -20,7 +20,7 @@ use super::{
     store::{accept, set},
 };
 
-/// Returns each legacy command of level 7 in turn.
+/// Returns a command in the form that level 7 logs. Successive values of `turn` cycle through the kinds.
 pub fn change(turn: u64, at_ms: u64) -> CommandBody {
     let (app, round) = (AppId::DEFAULT, turn / 7);
     let some = 1 + (round % 7) as u32;

@@ -25,7 +25,6 @@ pub struct Store {
     pub tables: Tables,
     pub machine: StateMachine,
     pub at_ms: u64,
-    /// All entries that were applied.
     pub log: Vec<Entry>,
     /// The hints of the last entry.
     pub effects: Vec<Effect>,
@@ -98,7 +97,6 @@ impl Store {
         self.machine.apply(vec![entry], None, &mut self.effects).unwrap();
     }
 
-    /// Applies several commands in one entry.
     pub fn entry(&mut self, commands: Vec<Command>) -> Vec<Applied> {
         let EntryPosition { term, index } = self.machine.applied_position();
         let position = EntryPosition { term: term.max(1), index: index + 1 };
@@ -108,7 +106,7 @@ impl Store {
         self.machine.apply(vec![entry], None, &mut self.effects).unwrap().pop().unwrap()
     }
 
-    /// Applies a command as the next one on a lane of the holder's edge.
+    /// Applies a command with the next sequence number of a lane, on the edge of the connection `holder`.
     pub fn lane(&mut self, holder: &Holder, lane: Lane, body: CommandBody) -> Applied {
         let command = self.numbered(holder, lane, body);
         self.entry(vec![command]).pop().unwrap()
@@ -177,7 +175,6 @@ impl Store {
         self.push_to("a", kind, audience)
     }
 
-    /// Accepts a topic push.
     pub fn publish(&mut self, topic: &str) -> PushId {
         self.push_to(topic, PushKind::Topic, Audience::Topic)
     }
@@ -240,7 +237,6 @@ impl Store {
     }
 }
 
-/// The result of a session command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
     pub no: TerminalNo,

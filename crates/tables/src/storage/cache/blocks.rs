@@ -10,7 +10,6 @@ use lru::LruCache;
 
 use crate::storage::blocks::BlockSets;
 
-/// Decoded blocks by push and block number.
 #[derive(Debug)]
 pub(crate) struct BlockCache {
     /// The number of entries is unbounded, because `insert` evicts by their size in bytes.

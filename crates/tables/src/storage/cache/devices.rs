@@ -1,5 +1,5 @@
-//! Caches the terminals of each alias that a push in a bundle was addressed to, because reading them takes a scan of
-//! the database.
+//! Caches the terminals of an alias, which take a database scan to read. An alias is cached when a bundled
+//! push is addressed to it.
 
 use std::hash::{Hash, Hasher};
 

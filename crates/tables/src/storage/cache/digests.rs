@@ -1,7 +1,7 @@
 //! Keeps the digests of the most recently applied entries in memory.
 //!
-//! Members compare their digests at one log index. By the time of the comparison, they have usually applied later
-//! entries.
+//! Members compare the digests that they had at an agreed log index. They have usually applied later entries
+//! by then, so the current digest is not enough.
 
 use std::collections::VecDeque;
 
@@ -40,7 +40,6 @@ impl RecentDigests {
         self.digests.get(at).copied()
     }
 
-    /// Returns the log index of the oldest digest that is kept.
     pub(crate) fn first(&self) -> u64 {
         (self.last + 1).saturating_sub(self.digests.len() as u64)
     }

@@ -1,7 +1,7 @@
 //! Estimates how many rows a push to a topic writes, so that the proposer can limit such pushes in one log entry.
 //!
-//! Apply updates the estimate of a filter with many subscribers when it changes or reads the filter, and a new leader
-//! loads all estimates in steps. They decide only how commands are divided among entries.
+//! Apply updates the estimate of a filter with many subscribers when it changes or reads the filter, and a
+//! new leader loads all estimates in steps. The estimates affect only how commands are divided among entries.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,8 @@ impl FilterCosts {
             let (app, filter) = keys::app_of(key)
                 .zip(keys::filter_in(key))
                 .ok_or_else(|| StoreError::damaged("filter key", key))?;
-            // Do not stop within a filter that has a cost, because its blocks must be added up in one call.
+            // Finish the current filter before stopping. Its estimate is the sum over its blocks, and a later
+            // call would overwrite that sum.
             if rows == 0 && !costs.contains_key(&(app, filter.to_owned())) {
                 rest = Some(Key::from(key));
                 return Ok(false);

@@ -1,4 +1,4 @@
-//! Caches that only apply fills, for data that would be too expensive to read from the tables for every command.
+//! The caches of apply, for data that is too expensive to read from the tables for every command.
 //!
 //! Everything here is derived from the tables, so no result depends on what is cached. Code that changes the underlying
 //! rows must update the cache too.
@@ -44,7 +44,7 @@ pub(crate) struct Subscribers {
 pub(crate) struct Memory {
     /// All wildcard filters that have a subscriber.
     pub(crate) wildcards: Wildcards,
-    /// The decoded login configuration, with the change count at which it was read.
+    /// The decoded login configuration, and the value of `LoginCounts::changes` when it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,
     pub(crate) numbers: Numbers,
     /// Shared with the view.

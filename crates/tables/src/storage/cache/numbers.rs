@@ -1,6 +1,7 @@
-//! Caches the number of each registered terminal whose id a push in a bundle was addressed to.
+//! Caches the numbers of registered terminals by id. A terminal is cached when a bundled push is addressed to
+//! it.
 //!
-//! The row cache has them too, but a lookup there misses the processor's cache several times.
+//! The row cache has them too, but a lookup there causes several CPU cache misses.
 
 use cluster_proto::{AppId, TerminalId, TerminalNo};
 

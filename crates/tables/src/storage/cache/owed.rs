@@ -1,9 +1,9 @@
 //! Caches the owed rows of terminals and of blocks. Cached rows stay until a row of the same terminal or block changes.
 //!
-//! Every terminal that connects reads the rows of its block, which are few. A terminal's own rows are read when it
-//! connects and when it acknowledges pushes. If its edge dies before that, they are read again when it reconnects, at
-//! the same time as all other terminals of that edge. One database scan costs more than everything else that the leader
-//! does for such a terminal.
+//! The leader reads these rows repeatedly. It reads the few rows of a block for every terminal of that block
+//! that connects. It reads a terminal's own rows when the terminal connects or acknowledges pushes. If an
+//! edge dies, all its terminals reconnect at once and their rows are read again. One database scan per
+//! terminal would then cost more than all the leader's other work for that terminal.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -16,8 +16,8 @@ use crate::storage::{
     options::OWED_PREFIX_LEN,
 };
 
-/// The maximum number of cached rows for one terminal or block: one page of a pull. If it has more, all its rows are
-/// read from the database.
+/// The most rows that are cached for one terminal or block: one page of a pull. A terminal or block with more
+/// rows is always read from the database.
 const OF_ONE_MAX: usize = OWED_PER_PULL_MAX;
 
 /// The approximate size limit in bytes, enough for 100,000 terminals that are owed 25 pushes each. Each of the `SHARDS`
@@ -67,7 +67,6 @@ impl Default for OwedCache {
 }
 
 impl OwedCache {
-    /// Returns what is cached for the prefix of `key`.
     pub(crate) fn get(&self, key: &Key) -> Option<CachedPrefix> {
         let prefix = prefix(key);
         self.0[shard_of(prefix)].kept.get(&prefix).cloned()

@@ -19,8 +19,9 @@ const ROW_LEN_MAX: usize = 256;
 /// A cached value. `None` records that the row does not exist.
 type Known = Option<Value>;
 
-/// A cache with two generations. When the young one is full, it replaces the old one. A row that is used moves to the
-/// young generation, whose entries take precedence. Rows that were cached together are neighbours in memory.
+/// A cache with two generations. When `young` is full, it replaces `old` and starts empty. A row that is used
+/// moves to the young generation, whose entries take precedence. Rows that were cached together are
+/// neighbours in memory.
 #[derive(Debug, Default)]
 pub(crate) struct RowCache {
     young: IndexMap<Key, Known, RandomState>,

@@ -1,9 +1,9 @@
-//! Caches, for a run of consecutive broad pushes, how many of them each terminal of a block is pending for.
+//! Caches how many pushes of a *run* are pending for each terminal of a block. A run is a range of
+//! consecutive owed rows of that block, one row per broad push.
 //!
-//! A push that is owed to many terminals of a block has one owed row, which does not name them. Only its sets do, and
-//! the sets of thousands of pushes do not fit in the block cache. So a reader that has loaded the sets of a run of rows
-//! stores the per-terminal counts here, in a twentieth of the space. A later reader skips the run if its terminal's
-//! count is 0.
+//! Such a row does not say which terminals are pending. Only the push's sets do, and the sets of thousands of
+//! pushes do not fit in the block cache. So a reader that has loaded the sets of a run stores the counts
+//! here, in a twentieth of the space. A later reader skips the run if the count for its terminal is 0.
 //!
 //! A count of 0 stays valid, because no terminal becomes pending again and new pushes sort after all runs. Other counts
 //! are valid until one of the sets changes. Only a late audience (one that is resolved after the push was accepted) can

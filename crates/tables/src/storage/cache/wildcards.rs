@@ -23,7 +23,6 @@ impl Wildcards {
         }
     }
 
-    /// Returns the filters of an app that match a topic.
     pub(crate) fn matching(&self, app: AppId, topic: &str) -> Vec<Arc<str>> {
         let mut matching = Vec::new();
         if let Some(filters) = self.apps.get(&app) {

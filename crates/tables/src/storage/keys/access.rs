@@ -14,7 +14,6 @@ pub(crate) fn next_key() -> Key {
     Builder::new(tag::NEXT_KEY).done()
 }
 
-/// id → API token.
 pub(crate) fn token(id: &str) -> Key {
     Builder::new(tag::TOKEN).tail(id)
 }
@@ -52,7 +51,7 @@ pub(crate) fn revoked_tokens_of_apps() -> Key {
     Builder::new(tag::APP_REVOCATIONS).done()
 }
 
-/// The number of the command that last changed a revocation list.
+/// The number of the command (see `Head::commands`) that last changed a revocation list.
 pub(crate) fn revocations_version() -> Key {
     Builder::new(tag::REVOCATIONS_VERSION).done()
 }
@@ -64,7 +63,6 @@ pub(crate) fn audit(app: Option<AppId>, shelf: Shelf, ordinal: u64) -> Key {
     owner.u8(shelf as u8).u64(ordinal).done()
 }
 
-/// The prefix of all audit records of an app.
 pub(crate) fn audit_of(app: AppId) -> Key {
     Builder::new(tag::APP_AUDIT).u32(app.0).done()
 }

@@ -64,7 +64,6 @@ pub(crate) fn waits_when_full(app: AppId) -> Key {
     Builder::new(tag::WAITS_WHEN_FULL).u32(app.0).done()
 }
 
-/// name → app.
 pub(crate) fn app_name(name: &str) -> Key {
     Builder::new(tag::APP_NAME).tail(name)
 }

@@ -14,12 +14,11 @@ pub(crate) fn format() -> Key {
     Builder::new(tag::FORMAT).done()
 }
 
-/// The cluster settings.
 pub(crate) fn settings() -> Key {
     Builder::new(tag::SETTINGS).done()
 }
 
-/// The settings that nodes apply to their configuration.
+/// The configuration values that are set for all nodes of the cluster.
 pub(crate) fn shared_settings() -> Key {
     Builder::new(tag::SHARED_SETTINGS).u8(0).done()
 }
@@ -39,7 +38,6 @@ pub(crate) fn node_hosts(node: NodeId) -> Key {
     Builder::new(tag::CERTIFICATES).u8(1).u64(node.0).done()
 }
 
-/// The cluster id.
 pub(crate) fn cluster_id() -> Key {
     Builder::new(tag::CLUSTER_ID).done()
 }
@@ -94,7 +92,7 @@ pub(crate) fn edges() -> Key {
     Builder::new(tag::EDGE).done()
 }
 
-/// edge → the refused messages in its recent bundle commands. Written only below level 9.
+/// edge → the refused messages in its recent bundle commands. From level 9, [`refusals`] replaces this row.
 pub(crate) fn refused_in_bundles(edge: NodeId) -> Key {
     Builder::new(tag::REFUSED_IN_BUNDLES).u64(edge.0).done()
 }
@@ -109,12 +107,14 @@ pub(crate) fn refusals(edge: NodeId, lane: u8, seq: u64) -> Key {
     Builder(refusals_of(edge, lane)).u64(seq / 1_024).done()
 }
 
-/// edge → how far its next bundle command is applied, while only some parts of that command are.
+/// edge → how many messages of its current bundle command are applied. Exists only while that command is
+/// split over several log entries.
 pub(crate) fn bundle_progress(edge: NodeId) -> Key {
     Builder::new(tag::BUNDLE_PROGRESS).u64(edge.0).done()
 }
 
-/// (edge, lane) → the sequence numbers of recently refused commands. Written only below level 9.
+/// (edge, lane) → the sequence numbers of recently refused commands. From level 9, [`refusals`] replaces this
+/// row.
 pub(crate) fn edge_refused(edge: NodeId, lane: u8) -> Key {
     Builder::new(tag::EDGE_REFUSED).u64(edge.0).u8(lane).done()
 }

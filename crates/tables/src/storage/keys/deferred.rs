@@ -15,7 +15,8 @@ pub(crate) fn work_queues() -> Key {
     Builder::new(tag::DEFERRED).u8(1).done()
 }
 
-/// queue of deferred work → the range of its items' ordinals, and the key at which its first items continue.
+/// queue of deferred work → the range of its items' ordinals, and the cursor of the items that are partly
+/// done.
 pub(crate) fn work_queue(queue: QueueId) -> Key {
     with_queue(Builder(work_queues()), queue).done()
 }
@@ -63,8 +64,8 @@ pub(crate) fn taken_in_steps(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(2).u32(no.0).done()
 }
 
-/// push → the number of the command that stored its audience, if the audience was resolved after the push was accepted
-/// and any work was deferred at that time.
+/// push → the number of the command that resolved its late audience, so that earlier cut-offs do not apply to
+/// the push. Written only while work is deferred.
 pub(crate) fn frozen_at(push: PushId) -> Key {
     Builder::new(tag::CUT_OFF).u8(3).u64(push.0).done()
 }

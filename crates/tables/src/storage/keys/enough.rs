@@ -35,8 +35,8 @@ pub(crate) fn dismissals() -> Key {
     Builder::new(tag::DISMISSAL).done()
 }
 
-/// (command number, push) → the terminals to notify that they should stop showing the push. The number orders these
-/// notices among the recalls.
+/// (command number, push) → the terminals that must be told to stop showing the push. The command number lets
+/// readers merge these rows with the `recall` rows in log order.
 pub(crate) fn dismissal(position: u64, push: PushId) -> Key {
     Builder(dismissals()).u64(position).u64(push.0).done()
 }

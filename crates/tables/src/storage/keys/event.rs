@@ -9,7 +9,6 @@ pub(crate) fn event_choices() -> Key {
     Builder::new(tag::EVENT_CHOICES).done()
 }
 
-/// (app, id) → event.
 pub(crate) fn event(app: AppId, id: u64) -> Key {
     Builder::new(tag::EVENT).u32(app.0).u64(id).done()
 }
@@ -55,7 +54,8 @@ pub(crate) fn terminal_open_at(key: &[u8]) -> Option<(AppId, TerminalId)> {
     Some((AppId(u32::from_be_bytes(*app)), TerminalId::new(std::str::from_utf8(id).ok()?).ok()?))
 }
 
-/// (edge, incarnation) → the last terminal of this dead incarnation whose disconnect event has been written, if any.
+/// (edge, incarnation) → how far the disconnect events of this dead incarnation are written: the last
+/// terminal that has one, if any.
 pub(crate) fn lost_life(edge: NodeId, life: Incarnation) -> Key {
     Builder::new(tag::LOST_LIFE).u64(edge.0).u64(life.0).done()
 }

@@ -24,8 +24,9 @@ pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
     Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
 }
 
-/// (time, push or wave, next [`fallback_key`]) → the terminals of a release whose search for older fallbacks with the
-/// same collapse key is unfinished. It is queued among the [`deadline`] keys, which are shorter.
+/// (time, push or wave, next [`fallback_key`]) → the terminals of a release whose search is unfinished. The
+/// search looks for older pushes with the same collapse key, whose fallbacks the release supersedes. These
+/// keys share the queue of the [`deadline`] keys, and are recognised by their greater length.
 pub(crate) fn supersede_search(released_ms: u64, push: PushId, from: &[u8]) -> Key {
     let mut key = Builder(deadlines()).u64(released_ms).u64(push.0).done();
     key.extend(from);
@@ -153,13 +154,13 @@ pub(crate) fn fallback_per_user(push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(7).u64(push.0).done()
 }
 
-/// (push, ordinal) → the next part of the list of users that a push with a fallback per user names.
+/// (push, ordinal) → one page of the list of users in the audience of a push whose fallback is per user.
 pub(crate) fn named_users(push: PushId, ordinal: u32) -> Key {
     Builder(fallback_per_user(push)).u32(ordinal).done()
 }
 
-/// (app, collapse key, row, push) → the hashes of users whom a push with a fallback per user names. `row` is one user's
-/// hash or, if the push names many users, the number of a bucket of hashes.
+/// (app, collapse key, row, push) → hashes of users in the audience of a push whose fallback is per user.
+/// `row` is one user's hash or, if the push has many users, the number of a bucket of hashes.
 pub(crate) fn keyed_name(app: AppId, key: &str, row: u64, push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(8).u32(app.0).text(key).u64(row).u64(push.0).done()
 }

@@ -9,7 +9,6 @@ pub(crate) fn logins() -> Key {
     Builder::new(tag::LOGINS).done()
 }
 
-/// The options of the login steps.
 pub(crate) fn step_options() -> Key {
     Builder::new(tag::STEP_OPTIONS).done()
 }
@@ -35,7 +34,8 @@ pub(crate) fn owner_checks(app: AppId) -> Key {
     Builder::new(tag::OWNER_CHECK).u32(app.0).done()
 }
 
-/// number: the first CONNECT to this imported session gets Session Present = 0, so that the client subscribes again.
+/// terminal: the first CONNECT to its imported session gets Session Present = 0, so that the client
+/// subscribes again.
 pub(crate) fn resubscribe(no: TerminalNo) -> Key {
     Builder::new(tag::RESUBSCRIBE).u32(no.0).done()
 }
@@ -45,17 +45,18 @@ pub(crate) fn login_counts() -> Key {
     Builder::new(tag::LOGIN_COUNTS).done()
 }
 
-/// (app, name) → user.
+/// (app, name) → a user who logs in with a password.
 pub(crate) fn user(app: AppId, name: &str) -> Key {
     Builder::new(tag::USER).u32(app.0).tail(name)
 }
 
-/// ordinal → the users that a command changed or removed.
+/// ordinal → the password users that one command changed or removed.
 pub(crate) fn voided_users(ordinal: u64) -> Key {
     Builder::new(tag::VOIDED_USERS).u64(ordinal).done()
 }
 
-/// (app, terminal id) → the issue time that is assumed for its credentials without a date.
+/// (app, terminal id) → the issue time to assume for credentials that have none, such as passwords. Set when
+/// a revoked terminal is readmitted.
 pub(crate) fn readmitted(app: AppId, id: &TerminalId) -> Key {
     Builder::new(tag::READMITTED).u32(app.0).tail(id.as_str())
 }
@@ -65,7 +66,6 @@ pub(crate) fn readmissions(app: AppId) -> Key {
     Builder::new(tag::READMITTED).u32(app.0).done()
 }
 
-/// The list of all bridges.
 pub(crate) fn bridges() -> Key {
     Builder::new(tag::BRIDGES).done()
 }

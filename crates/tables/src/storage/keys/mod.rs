@@ -67,7 +67,6 @@ pub(crate) enum Family {
 }
 
 impl Family {
-    /// All families, in tag order.
     pub(crate) const ALL: [Self; 9] = [
         Self::Meta,
         Self::Terminals,
@@ -189,8 +188,9 @@ mod tag {
     pub(super) const RETAINED_EXPIRY: u8 = 0x71;
     pub(super) const RETAINED_COUNT: u8 = 0x72;
     pub(super) const RETAINED_ID: u8 = 0x73;
-    // The next two tags are about pushes, but that family has no free tag. In a family with large rows, their
-    // tombstones would inflate the estimate of deleted bytes.
+    // The next two tags are about pushes, but `Family::Pushes` has no free tag. They are in a family with
+    // small rows, because the estimate of deleted bytes assumes that each tombstone deletes a row of average
+    // size.
     pub(super) const PUBLISH_RETENTION: u8 = 0x74;
     pub(super) const PUBLISHED: u8 = 0x75;
     pub(super) const SPAN: u8 = 0x76;
@@ -445,8 +445,8 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
         )
 }
 
-/// Returns whether a transaction's scan may visit this row. Idempotency keys are many and arrive in random order, so
-/// sorting them for the scans of their family would be expensive.
+/// Returns whether a transaction must keep this changed row sorted for its scans. Idempotency keys are
+/// exempt: apply never scans them, and sorting many random keys would be expensive.
 pub(crate) fn may_be_scanned(key: &[u8]) -> bool {
     key.first() != Some(&tag::IDEMPOTENCY)
 }

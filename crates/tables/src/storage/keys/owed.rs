@@ -58,9 +58,9 @@ pub(crate) fn block_pendings(urgent: bool, block: u16) -> Key {
     Builder(block_owed_all(block)).u8(lot(urgent, false)).done()
 }
 
-/// (block, push): a broad push with a plan is pending for many terminals of the block, whether released or not. These
-/// rows sort apart from those of pushes without a plan, because the push is delivered under the ids of its waves and
-/// not under this id.
+/// (block, push): a broad push with a plan is pending for many terminals of the block, whether released or
+/// not. Such a push is delivered in the order of its waves' ids, not of its own id. So these rows are kept
+/// apart from the [`block_pending`] rows, whose key order is their delivery order.
 pub(crate) fn block_planned(urgent: bool, block: u16, push: PushId) -> Key {
     Builder(block_planneds(urgent, block)).u64(push.0).done()
 }

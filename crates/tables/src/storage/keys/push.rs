@@ -106,7 +106,8 @@ pub(crate) fn collapses() -> Key {
     Builder::new(tag::COLLAPSE).done()
 }
 
-/// push → the terminals for which it is replaced or otherwise stopped, but may still be in flight.
+/// push → the terminals that must no longer be sent the push, for example because a newer push replaces it.
+/// They stay pending, because the push may be in flight to them.
 pub(crate) fn collapsing(push: PushId) -> Key {
     Builder::new(tag::COLLAPSING).u64(push.0).done()
 }
@@ -183,7 +184,7 @@ pub(crate) fn scheduled(app: AppId, push: PushId) -> Key {
     Builder::new(tag::SCHEDULED).u32(app.0).u64(push.0).done()
 }
 
-/// The first push id that can have a [`scheduled`] key. Absent if no push was stored when that index began.
+/// The first push id that the [`scheduled`] index covers. Absent if it covers all pushes.
 pub(crate) fn first_scheduled() -> Key {
     Builder::new(tag::SCHEDULED).done()
 }
@@ -203,13 +204,13 @@ pub(crate) fn first_of_level_9() -> Key {
     Builder::new(tag::SPAN).done()
 }
 
-/// (broad push, target / 512) → the terminals and shares that have a [`handed_out`] key for the push. A set covers less
-/// than a block, because every delivery rewrites it.
+/// (broad push, target / 512) → the terminals and shares that have a [`handed_out`] key for the push. Every
+/// delivery rewrites its row, so a row covers only 512 numbers instead of a block.
 pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
     Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
 }
 
-/// The highest push that may have been written to a connection that has ended.
+/// The highest id of a push that an edge may have written to a connection that has since ended.
 pub(crate) fn written_upto() -> Key {
     Builder::new(tag::LOST_CONNECTIONS).done()
 }
@@ -219,13 +220,14 @@ pub(crate) fn lost_in_block(block: u16) -> Key {
     Builder(written_upto()).u16(block).done()
 }
 
-/// (block, push) → the terminals whose lost connections may have been written any push up to this one.
+/// (block, push) → the terminals that have lost a connection, to which an edge may have written any push up
+/// to this id.
 pub(crate) fn lost_connections(block: u16, upto: PushId) -> Key {
     Builder(lost_in_block(block)).u64(upto.0).done()
 }
 
-/// (push, target, session's number, packet id): this delivery was written to a connection, and the session will resume
-/// it. `target` is the terminal or share to which the push is owed.
+/// (push, target, session's terminal, packet id): this delivery may have been written to a connection, and
+/// the session will resume it. `target` is the terminal or share to which the push is owed.
 pub(crate) fn handed_out(push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::HANDED_OUT).u64(push.0).u32(target.0).u32(no.0).u16(packet_id).done()
 }

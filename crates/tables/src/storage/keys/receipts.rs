@@ -30,7 +30,6 @@ pub(crate) fn receipt_counts() -> Key {
     Builder::new(tag::RECEIPT_COUNT).done()
 }
 
-/// app → its webhook.
 pub(crate) fn webhook(app: AppId, feed: Feed) -> Key {
     Builder(webhooks(feed)).u32(app.0).done()
 }

@@ -9,7 +9,6 @@ pub(crate) fn has_rules() -> Key {
     Builder::new(tag::SENDING).u8(0).done()
 }
 
-/// app → its rules.
 pub(crate) fn rules(app: AppId) -> Key {
     Builder(has_rules()).u32(app.0).done()
 }
@@ -29,14 +28,15 @@ pub(crate) fn cap_places(app: AppId, cap: &Cap, block: u16) -> Key {
     Builder(cap_places_of(app)).text(&cap.category).u32(cap.period_s).u16(block).done()
 }
 
-/// (app, category, period, block, place) → the users, and terminals without a user, for whom this place is in use. A
-/// frequency cap of N pushes has N places, and each counted push occupies one for the cap's period.
+/// (app, category, period, block, place) → the users, and terminals without a user, who have used this place.
+/// A cap of N pushes gives each user N *places*, and a counted push occupies one of them for the cap's
+/// period.
 pub(crate) fn cap_place(app: AppId, cap: &Cap, block: u16, place: u8) -> Key {
     Builder(cap_places(app, cap, block)).u8(place).done()
 }
 
-/// (app, alias) → the time until which a user to whom nothing else refers keeps their number, because frequency caps
-/// count by that number. An empty `alias` gives the prefix.
+/// (app, alias) → the time until which an otherwise unused alias keeps its user number, because frequency
+/// caps count by that number. An empty `alias` gives the prefix.
 pub(crate) fn counted_user(app: AppId, alias: &str) -> Key {
     Builder::new(tag::SENDING).u8(2).u32(app.0).tail(alias)
 }
@@ -65,7 +65,8 @@ pub(crate) fn cap_expiry_of(key: &[u8]) -> Option<(u64, Key)> {
     Some((u64::from_be_bytes(*time), Key::from(place)))
 }
 
-/// The prefix of an app's [`totals`], [`totals_by_push`] and [`day`] keys, and the key of the number of its totals.
+/// app → how many [`totals`] rows it has. Also the prefix of the app's [`totals`], [`totals_by_push`] and
+/// [`day`] keys.
 pub(crate) fn totals_of(app: AppId) -> Key {
     Builder::new(tag::TOTALS).u32(app.0).done()
 }

@@ -10,7 +10,6 @@ mod direction {
     pub(super) const INBOUND: u8 = 1;
 }
 
-/// number → session.
 pub(crate) fn session(no: TerminalNo) -> Key {
     Builder::new(tag::SESSION).u32(no.0).done()
 }
@@ -45,7 +44,6 @@ pub(crate) fn will_rules(no: TerminalNo) -> Key {
     Builder::new(tag::WILL_RULES).u32(no.0).done()
 }
 
-/// number → the session's will.
 pub(crate) fn will(no: TerminalNo) -> Key {
     Builder::new(tag::WILL).u32(no.0).done()
 }

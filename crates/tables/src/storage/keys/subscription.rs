@@ -4,7 +4,6 @@ use cluster_proto::{AppId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
-/// (number, filter) → subscription.
 pub(crate) fn subscription(no: TerminalNo, filter: &str) -> Key {
     Builder::new(tag::SUBSCRIPTION).u32(no.0).tail(filter)
 }
@@ -60,7 +59,6 @@ pub(crate) fn share_no(app: AppId, name: &str, filter: &str) -> Key {
     Builder::new(tag::SHARE_NO).u32(app.0).text(name).tail(filter)
 }
 
-/// number → share.
 pub(crate) fn share(no: TerminalNo) -> Key {
     Builder::new(tag::SHARE).u32(no.0).done()
 }

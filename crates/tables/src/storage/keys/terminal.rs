@@ -14,7 +14,6 @@ pub(crate) fn terminal_ids(app: AppId) -> Key {
     Builder::new(tag::TERMINAL_ID).u32(app.0).done()
 }
 
-/// number → terminal.
 pub(crate) fn terminal(no: TerminalNo) -> Key {
     Builder::new(tag::TERMINAL).u32(no.0).done()
 }
@@ -91,7 +90,8 @@ pub(crate) fn temporary_free_all() -> Key {
     Builder::new(tag::TEMPORARY_FREE).done()
 }
 
-/// (last push that can name it, number): a temporary number that becomes free when that push is purged.
+/// (push, number): a temporary number that becomes free once all pushes up to this one are purged. Until
+/// then, their audiences may contain the number.
 pub(crate) fn temporary_waiting(upto: PushId, no: TerminalNo) -> Key {
     Builder::new(tag::TEMPORARY_WAITING).u64(upto.0).u32(no.0).done()
 }

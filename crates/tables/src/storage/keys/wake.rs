@@ -32,7 +32,6 @@ pub(crate) fn wake_addresses() -> Key {
     Builder::new(tag::WAKE_ADDRESS).done()
 }
 
-/// terminal → its wake address.
 pub(crate) fn wake_address(no: TerminalNo) -> Key {
     Builder(wake_addresses()).u32(no.0).done()
 }
@@ -96,7 +95,8 @@ pub(crate) fn inbox(no: TerminalNo) -> Key {
     Builder::new(tag::INBOX).u32(no.0).done()
 }
 
-/// terminal → when its last user left, in seconds since the Unix epoch.
+/// terminal → the latest issue time that a credential of its previous user can have, in seconds since the
+/// Unix epoch.
 pub(crate) fn logged_out_at(no: TerminalNo) -> Key {
     Builder::new(tag::LOGGED_OUT_AT).u32(no.0).done()
 }

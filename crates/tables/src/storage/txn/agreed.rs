@@ -38,8 +38,8 @@ pub(crate) struct Agreed {
     pub(crate) erasing_apps: u32,
     /// Whether any terminal or app has had quiet hours.
     pub(crate) has_quiet_hours: bool,
-    /// The highest push id that may have been written to a connection that has ended. For later pushes, such
-    /// connections are not looked up.
+    /// The highest id of a push that an edge may have written to a connection that has since ended. Later
+    /// pushes need no lookup of `keys::lost_connections`.
     pub(crate) written_upto: PushId,
     /// Whether fallback deadlines restart at the next entry that has a time.
     pub(crate) must_restart_deadlines: bool,

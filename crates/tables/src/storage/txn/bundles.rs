@@ -24,16 +24,16 @@ use crate::storage::{
 
 // Apply depends on these four constants.
 
-/// The most bytes of messages in a bundle, because all are read to get one. A single larger message gets a bundle to
-/// itself.
+/// The most bytes of messages in a bundle. They share a row, so reading one message reads them all. A single
+/// larger message gets a bundle to itself.
 const MESSAGES_LEN_MAX: usize = 16 * 1024;
-/// When the oldest bundle without owed rows reaches this age, the rows are written for the bundles that are at least
-/// half as old.
+/// When the oldest young bundle reaches this age, apply files the bundles that are at least half as old.
 const YOUNG_MS: u64 = 2_000;
-/// About how many owed rows one entry writes for bundles that are due by age. They are written together because sorted
-/// rows are cheaper to write. If the entry has added more terminals to bundles, that number is the limit.
+/// About how many owed rows one entry writes when it files bundles because of their age. Many are written
+/// together, because sorted rows are cheaper to write. An entry that has added more terminals than this to
+/// bundles may write as many rows as it added.
 const FILED_ROWS_MAX: usize = 8 * 1024;
-/// The most bundles without owed rows. Beyond this number, the oldest get their rows whatever their age. This many full
+/// The most young bundles. Beyond this number, the oldest are filed whatever their age. This many full
 /// bundles take about 60 MiB, plus long idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
 
@@ -44,7 +44,6 @@ const HELD_BUNDLES_MAX: usize = if cfg!(debug_assertions) { 8 } else { 4 * 1024 
 /// A transaction ends once it has changed this many rows, because readers wait while the rows are written.
 const CHANGED_ROWS_MAX: usize = 2 * 1024;
 
-/// The state of the bundles within one transaction.
 pub(super) struct Bundles<'a> {
     young: &'a Young,
     /// The bundles that this transaction has created, changed or read from the database, by their first id.
@@ -59,7 +58,7 @@ pub(super) struct Bundles<'a> {
     created_pending: RefCell<(PendingIndex, PushId)>,
     /// The sum of the audience sizes of the pushes that the current entry has added to bundles.
     accepted: usize,
-    /// For how many bundles this transaction has written owed rows: first those in `young`, and then those in
+    /// How many bundles this transaction has filed. It files those in `young` first, and then those in
     /// `created`.
     filed_len: usize,
     /// The bundles up to this push id have their owed rows, and are no longer young.
@@ -173,7 +172,8 @@ impl Txn<'_> {
         let key = keys::push(id);
         let found = match self.show(&key, |bytes| StoredPush::decode(&key, bytes))? {
             Some(found) => Some(found?),
-            // The transaction holds all bundles that it has changed, so this one is as the database has it.
+            // Every bundle that this transaction has changed is in memory. This one is not, so the database
+            // has its current state.
             None => bundle_after(self.db, id)?,
         };
         if let Some(StoredPush::Bundle(bundle)) = &found {
@@ -265,8 +265,9 @@ impl Txn<'_> {
     /// Removes the settled pushes `ids`, which must ascend, from a bundle. Their messages are deleted too if each has
     /// its own row, or if the bundle becomes empty.
     ///
-    /// The bundle must be [filed](Self::file_upto). An emptied bundle has no row, so if it were young, a restarted
-    /// member would count fewer young bundles than the others.
+    /// The bundle must be [filed](Self::file_upto) first. A bundle that becomes empty loses its row. If it
+    /// were still young, a member that restarts would not load it, and would count fewer young bundles than
+    /// the other members.
     pub(crate) fn remove_from_bundle(&mut self, bundle: &Bundle, ids: &[PushId]) {
         debug_assert!(!self.is_young(bundle.last()));
         if bundle.are_messages_apart() {

@@ -22,10 +22,12 @@ use crate::storage::{
     keys::{self, Key},
 };
 
-/// About one in this many changes to the set of a delivery state writes the whole set instead of a merge operand. This
-/// bounds the operands that a read must merge, however often the set changes before a flush. (`settle_unread` cannot
-/// write a whole set, but adds at most one operand for each terminal with its own owed row in the block.) Debug builds
-/// write whole sets more often, so that tests cover both paths.
+/// About one in this many changes to the set of a delivery state writes the whole set instead of a merge
+/// operand, so that a read has few operands to merge. Debug builds use a small value, so that tests cover
+/// both paths.
+///
+/// Two kinds of change always write an operand, at most one per terminal: `settle_unread`, which does not
+/// have the whole set, and application receipts.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
 /// For each block of a push, the terminals that were moved to each state, in order.
@@ -150,9 +152,9 @@ pub(super) fn read_block(
     Ok(sets)
 }
 
-/// Returns the whole set under `key`, to be written instead of a merge operand, if a hash of the key and the log index
-/// selects it and it is a delivery state's set in `blocks`. Both ways store the same set, and the choice does not
-/// affect the digest.
+/// Returns the whole set under `key` if it should be written instead of a merge operand. A hash of the key
+/// and the log index picks about one change in [`WHOLE_SET_OF`]. Only the sets of delivery states in `blocks`
+/// qualify. The choice affects neither the stored set nor the digest.
 pub(super) fn whole_set(
     blocks: &RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
     key: &[u8],

@@ -17,8 +17,8 @@ use crate::storage::{
 /// The entry of a terminal that has no alias, is deleted, or belongs to another app.
 pub(crate) const NO_USER: u32 = 0;
 
-/// The bit that `persons` sets in the number of a terminal without an alias, to get a stand-in for a user number that
-/// no real user has. Apply depends on this.
+/// `persons` sets this bit in the number of a terminal without an alias. The result stands in for a user
+/// number, and no real user has it. Apply depends on this.
 const WITHOUT_USER: u32 = 1 << 31;
 
 const FORMAT: u8 = 1;
@@ -86,8 +86,8 @@ pub(crate) fn persons(
     Ok(found)
 }
 
-/// Returns the first of `terminals`, from `from` on, whose user cannot be read within `rows` rows, or `None` if all
-/// can. Subtracts the rows that are needed from `rows`.
+/// Walks `terminals` from `from` on, and subtracts one from `rows` for each stored row that holds their
+/// users. Returns the first terminal for which `rows` did not suffice, or `None` if it sufficed for all.
 pub(crate) fn first_beyond(terminals: &RoaringBitmap, from: u32, rows: &mut usize) -> Option<u32> {
     let mut next = terminals.range(from..).next()?;
     while *rows > 0 {

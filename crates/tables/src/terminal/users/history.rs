@@ -22,7 +22,8 @@ pub(crate) struct HistoryCache {
 }
 
 impl HistoryCache {
-    /// Returns a history that reaches back to `push`. It is read again only for an older push than before.
+    /// Returns a history that reaches back to `push`. Reads the tables only if `push` is older than in all
+    /// earlier calls.
     pub(crate) fn since(
         &mut self,
         tables: &impl Read,
@@ -39,8 +40,8 @@ impl HistoryCache {
 /// The users who have left terminals since a given push.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// The user who left, by terminal and by the last push id before the change. `None` if that is the terminal's
-    /// current user again.
+    /// The user who left, by terminal and by the last push id before the change. `None` if the same user has
+    /// since returned, and is the terminal's current user.
     changes: BTreeMap<(u32, PushId), Option<FormerUser>>,
     /// The terminals in `changes`.
     terminals: RoaringBitmap,

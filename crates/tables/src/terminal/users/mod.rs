@@ -1,4 +1,5 @@
-//! Maps terminals to their users, from level 8. A user is an alias, or a terminal without one.
+//! Maps terminals to their users, from level 8. A user is identified by an alias. A terminal without an alias
+//! counts as a user of its own.
 //!
 //! The index from aliases to terminals has a row for each user, which is too slow for counting millions of them. So
 //! each of the [`aliases`] has a dense number, the [`column`](mod@column) holds that number for each terminal, and the
@@ -29,10 +30,11 @@ use crate::{
 /// Apply depends on this.
 const FIRST_STEP: usize = 4_096;
 
-/// No terminal has this number or a higher one, so such numbers can stand for users. Apply depends on this.
+/// No real terminal has this number or a higher one, so such numbers can stand for users. Apply depends on
+/// this.
 pub(crate) const NO_TERMINAL_FIRST: u32 = 0xff00_0000;
-/// The stride and the limit of [`reserve_number`]'s search for a free stand-in terminal number. The stride is large
-/// because user numbers are dense. Apply depends on these.
+/// The stride and the limit of [`reserve_number`]'s search for an unused made-up terminal number. User
+/// numbers are dense, so a small stride would hit the numbers of other users. Apply depends on these.
 const PROBE_STEP: u32 = 0x9e_3779;
 const PROBES_MAX: usize = 1_024;
 
@@ -99,12 +101,13 @@ pub(super) fn follow(
     column::set(txn, app, no, user.unwrap_or(column::NO_USER))
 }
 
-/// Returns the number of a user who may have no terminal, and keeps it assigned while any push so far is stored. To
-/// that end, the history records that the user has left a stand-in terminal.
+/// Returns the number of a user, who need not have a terminal. The number stays assigned until all pushes
+/// accepted so far are purged. To achieve that, this records in the history that the user has left a made-up
+/// terminal.
 pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
     let user = aliases::add(txn, app, alias, 0)?;
     let former = FormerUser { app, user, alias: alias.to_owned() };
-    // The keys of the history have no app, so another app's user may already have this stand-in terminal number.
+    // `keys::departure` has no app, so a user of another app may already use this made-up terminal number.
     let last_push = txn.push_id(txn.head.last_push);
     for no in (0..).take(PROBES_MAX).map(|attempt: u32| {
         TerminalNo(NO_TERMINAL_FIRST | user.wrapping_add(attempt.wrapping_mul(PROBE_STEP)))
