@@ -67,7 +67,7 @@ impl Link {
         let Some(EdgeControl::Hello(hello)) = control.from_edge.recv().await? else {
             bail!("the edge's first frame must be Hello")
         };
-        let Some(answer) = not_welcome(&self.handle, &self.peer, self.caller.level, &hello) else {
+        let Some(answer) = rejection(&self.handle, &self.peer, self.caller.level, &hello) else {
             return Ok(Some(hello));
         };
         control.to_edge.feed(answer).await?;
@@ -97,21 +97,21 @@ impl Link {
             self.handle.clone(),
             self.reads.clone(),
         ));
-        tasks.spawn(tell(queues.session, session.to_edge, prepare_reply));
+        tasks.spawn(send(queues.session, session.to_edge, prepare_reply));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
         let (link, relayed) = ((hello.edge, self.id, level), watch::Sender::new(0));
         tasks.spawn(published::read(self.id, publish.from_edge, actor.work.clone(), relayed.subscribe()));
         let relay = published::relay(link, transient.from_edge, self.handle.clone(), relayed);
         tasks.spawn_on(relay, self.handle.relay_thread());
-        tasks.spawn(tell(queues.published, publish.to_edge, translated(level, Some)));
-        tasks.spawn(tell(queues.transient, transient.to_edge, screened(&screen, Screen::transient)));
+        tasks.spawn(send(queues.published, publish.to_edge, translated(level, Some)));
+        tasks.spawn(send(queues.transient, transient.to_edge, screened(&screen, Screen::transient)));
         let screen_payload = screened(&screen, Screen::payload);
         let read = move |fetch| screen_payload(read_payload(&tables, fetch));
         tasks.spawn_on(
             async move { carry_some(payload.from_edge, &mut payload.to_edge, read).await },
             &self.reads,
         );
-        let hear_control = async {
+        let read_control = async {
             while let Some(frame) = control.from_edge.recv().await? {
                 match frame {
                     EdgeControl::Settings(own) => self.handle.reported_settings().record(hello.edge, own),
@@ -120,7 +120,7 @@ impl Link {
             }
             bail!("the edge closed the link")
         };
-        let tell_control = async {
+        let send_control = async {
             carry_some(Source::Queue(queues.control), &mut control.to_edge, translated(level, Some)).await?;
             control.to_edge.finish().await?;
             farewell.await;
@@ -128,29 +128,29 @@ impl Link {
         };
         tokio::select! {
             biased;
-            ended = tell_control => ended,
+            ended = send_control => ended,
             ended = until_unwelcome(self.handle.group(), &self.peer, level, &hello) => ended,
-            ended = hear_control => ended,
-            ended = tell(queues.deliver, deliver, translated(level, screened(&screen, Screen::deliver))) => ended,
+            ended = read_control => ended,
+            ended = send(queues.deliver, deliver, translated(level, screened(&screen, Screen::deliver))) => ended,
             Some(ended) = tasks.join_next() => ended?,
         }
     }
 
-    fn converse<Said: DeserializeOwned, Answer: Serialize + DeserializeOwned>(
+    fn converse<Frame: DeserializeOwned, Answer: Serialize + DeserializeOwned>(
         &self,
-        Duty { mut from_edge, to_edge }: Duty<Said, Answer>,
-        event: fn(LinkId, Said) -> Event,
+        Duty { mut from_edge, to_edge }: Duty<Frame, Answer>,
+        event: fn(LinkId, Frame) -> Event,
         answers: mpsc::Receiver<Answer>,
-    ) -> impl Future<Output = Result<()>> + use<Said, Answer> {
+    ) -> impl Future<Output = Result<()>> + use<Frame, Answer> {
         let link = self.id;
         let work = self.handle.actor().work.clone();
-        let hear = async move {
+        let read = async move {
             while let Some(frame) = from_edge.recv().await? {
                 work.send(event(link, frame)).await?;
             }
             bail!("the edge closed the link")
         };
-        async { tokio::try_join!(hear, tell(answers, to_edge, Some)).map(|((), ())| ()) }
+        async { tokio::try_join!(read, send(answers, to_edge, Some)).map(|((), ())| ()) }
     }
 }
 
@@ -168,7 +168,7 @@ fn screened<T>(
     move |frame| method(&screen, frame)
 }
 
-async fn tell<T: Serialize + DeserializeOwned>(
+async fn send<T: Serialize + DeserializeOwned>(
     queue: mpsc::Receiver<T>,
     mut to_edge: Sink<T>,
     screen: impl Fn(T) -> Option<T>,
@@ -182,12 +182,7 @@ async fn tell<T: Serialize + DeserializeOwned>(
 /// Returns the refusal or redirect for an edge that must not be served here: its certificate does not allow it,
 /// `exclusion` gives a reason, it may belong to the cluster from which this one was restored or recovered, or this node
 /// is not a leader in contact with a quorum.
-fn not_welcome(
-    handle: &ControlHandle,
-    peer: &Identity,
-    level: Level,
-    hello: &Hello,
-) -> Option<LeaderControl> {
+fn rejection(handle: &ControlHandle, peer: &Identity, level: Level, hello: &Hello) -> Option<LeaderControl> {
     if !peer.may_be(hello.edge) || !peer.roles.edge {
         let reason = format!(
             "the certificate of {peer} does not allow edge {}: it must name that node id and have the edge role",

@@ -419,7 +419,7 @@ impl Binder<'_> {
             self.binds.end_pending((app, terminal), epoch);
         }
         // The connection has already ended. Its own Unbind reports the unacknowledged deliveries.
-        if !self.ends.ask(epoch) {
+        if !self.ends.defer_unbound(epoch) {
             self.link.machine.unbound(epoch, None);
         }
     }
@@ -430,9 +430,9 @@ impl Binder<'_> {
         self.binds.ended_receipts = self.link.machine.receipts_seq();
         self.events.forget_bind(conn, app, &terminal);
         if let Some(request) = self.binds.requests.remove(&conn) {
-            let answer_comes = self.link.machine.give_up_bind(request);
+            let reply_may_come = self.link.machine.give_up_bind(request);
             match self.binds.pending.get_mut(&request) {
-                Some(bind) if answer_comes => bind.is_over = true,
+                Some(bind) if reply_may_come => bind.is_over = true,
                 _ => drop(self.binds.take(request)),
             }
         }

@@ -66,7 +66,7 @@ impl Ends {
 
     /// Schedules an Unbound to follow the response to the binding's Unbind. Returns `false` if no Unbind is
     /// outstanding; the caller must then send the Unbound itself.
-    pub(super) fn ask(&mut self, epoch: Epoch) -> bool {
+    pub(super) fn defer_unbound(&mut self, epoch: Epoch) -> bool {
         self.asked.get_mut(&epoch).map(|asked| *asked = true).is_some()
     }
 
@@ -82,7 +82,7 @@ impl Ends {
             self.unbind(link, unbind);
         }
         if let Some(epoch) = asked {
-            self.ask(epoch);
+            self.defer_unbound(epoch);
         }
     }
 

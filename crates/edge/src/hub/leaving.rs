@@ -23,7 +23,7 @@ use crate::{
 pub(super) struct Leaving {
     pub(super) departure: Departure,
     /// The intake that was last reported to the current leader.
-    told_intake: Option<Intake>,
+    sent_intake: Option<Intake>,
     is_isolated: bool,
     is_drained: bool,
     /// Whether the driver waits for [`Action::Left`].
@@ -33,7 +33,7 @@ pub(super) struct Leaving {
 impl Leaving {
     pub(super) fn new(limits: &Limits) -> Self {
         let departure = Departure::new(limits.connections_max as u64, limits.drain_notice.as_millis() as u64);
-        Self { departure, told_intake: None, is_isolated: false, is_drained: false, is_awaited: false }
+        Self { departure, sent_intake: None, is_isolated: false, is_drained: false, is_awaited: false }
     }
 
     pub(super) fn stop(&mut self, cx: &Context, within_ms: u64) {
@@ -42,7 +42,7 @@ impl Leaving {
     }
 
     pub(super) fn leader_changed(&mut self) {
-        self.told_intake = None;
+        self.sent_intake = None;
     }
 
     pub(super) fn set_drained(&mut self, cx: &mut Context, is_drained: bool, terminals: usize) {
@@ -73,7 +73,7 @@ impl Leaving {
         let count = self.departure.poll(cx.now_ms, terminals as u64, guidance);
         spread(cx, count, if self.is_isolated { Leave::CutOff } else { Leave::Elsewhere });
         let intake = self.departure.intake();
-        if self.told_intake.replace(intake) != Some(intake) {
+        if self.sent_intake.replace(intake) != Some(intake) {
             cx.shared.set_refusing(intake.refuses);
             // Without a leader, the report is sent after the next Welcome.
             if guidance == Guidance::Led {

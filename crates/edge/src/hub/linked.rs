@@ -215,7 +215,7 @@ impl Linked {
         self.confirmations.send(cx, &mut self.link);
         self.pulls.send(&mut self.link);
         self.credits.send(&mut self.link);
-        self.publishes.tell_shards(cx);
+        self.publishes.update_load_flags(cx);
         self.lookups.send(&mut self.link);
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
         self.link.machine.flush(cx.now_ms);
@@ -448,7 +448,7 @@ impl Linked {
             LeaderControl::Withdrawn(all) => {
                 all.iter().for_each(|(push, targets)| self.deliverer(cx).withdraw_on_resume(*push, targets));
             }
-            LeaderControl::Logins(logins, apps) => self.logins.told(cx, *logins, apps),
+            LeaderControl::Logins(logins, apps) => self.logins.handle_policy(cx, *logins, apps),
             LeaderControl::ForwardTransient(forward) => self.link.shared.set_forward_transient(forward),
             LeaderControl::Events(choices) => self.link.shared.set_choices(choices),
             LeaderControl::SubscriptionQuotas(quotas) => self.link.shared.set_subscription_quotas(quotas),
@@ -457,7 +457,7 @@ impl Linked {
                     cx.ports.push_all(|| ToShard::DroppingAppsChanged);
                 }
             }
-            LeaderControl::HasSignOuts => self.logins.sign_outs_told(cx),
+            LeaderControl::HasSignOuts => self.logins.handle_sign_outs(cx),
             LeaderControl::StepOptions(options) => self.logins.options = options,
             LeaderControl::RecentlyVoided(serials) => logins::void_users(cx, serials),
             LeaderControl::UsersVoided(count) => cx.shared.logins.follow_voided(count),

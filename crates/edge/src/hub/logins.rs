@@ -29,7 +29,7 @@ pub(super) struct LoginAsks {
 
 impl LoginAsks {
     /// Applies the policy of a `Logins` control frame, with the options of any `StepOptions` frame before it.
-    pub(super) fn told(&mut self, cx: &mut Context, logins: Logins, apps: Vec<(AppId, String)>) {
+    pub(super) fn handle_policy(&mut self, cx: &mut Context, logins: Logins, apps: Vec<(AppId, String)>) {
         let options = std::mem::take(&mut self.options);
         self.changed(cx, (logins, options), apps);
     }
@@ -45,14 +45,14 @@ impl LoginAsks {
         apply(cx, logins, &options, apps);
     }
 
-    pub(super) fn sign_outs_told(&mut self, cx: &Context) {
+    pub(super) fn handle_sign_outs(&mut self, cx: &Context) {
         self.has_sign_outs = true;
         cx.shared.logins.set_has_sign_outs(true);
     }
 
     /// Handles the arrival of the keys. The leader sends any login policy before them, so if none has
     /// arrived, the cluster has no login steps or rules.
-    pub(super) fn keys_told(&self, cx: &mut Context) {
+    pub(super) fn handle_keys(&self, cx: &mut Context) {
         cx.shared.logins.set_has_sign_outs(self.has_sign_outs);
         if !self.has_policy {
             apply(cx, Logins::default(), &OptionsByStep::default(), Vec::new());

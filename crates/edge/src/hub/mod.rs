@@ -180,7 +180,7 @@ impl Hub {
             machine.set_stats(sys::own_stats(&self.cx));
         }
         machine.handle_timeout(now.ms);
-        self.follow_link();
+        self.handle_link_outputs();
         self.handle(event);
         self.take(|_| queues.shards().map(Event::Shards));
         self.take(|hub| hub.linked.link.is_open().then(|| queues.frame())?.map(Event::Frame));
@@ -280,7 +280,7 @@ impl Hub {
             }
             Event::Wake => {}
         }
-        self.follow_link();
+        self.handle_link_outputs();
     }
 
     fn handle_shard(&mut self, message: ToHub) {
@@ -305,7 +305,7 @@ impl Hub {
         }
         linked.flush(cx);
         cx.delays.end_upto(&mut cx.ports, cx.now_ms);
-        self.follow_link();
+        self.handle_link_outputs();
         self.linked.renew_lease(&mut self.cx);
         if self.linked.exit_at_ms() <= self.cx.now_ms {
             ending::warn_of_uncommitted(&self.linked.link.machine);
@@ -353,7 +353,7 @@ impl Hub {
         }
     }
 
-    fn follow_link(&mut self) {
+    fn handle_link_outputs(&mut self) {
         while let Some(output) = self.linked.link.machine.poll_output() {
             let Self { cx, linked, .. } = self;
             match output {
@@ -451,7 +451,7 @@ impl Hub {
             }
             LeaderControl::BridgesWithSetup(all) => cx.actions.push(Action::RunBridges(all)),
             LeaderControl::Keys(keys) => {
-                self.linked.logins.keys_told(cx);
+                self.linked.logins.handle_keys(cx);
                 cx.actions.push(Action::ReportBridges);
                 if cx.shared.keyring.replace(keys) {
                     cx.ports.push_all(|| ToShard::KeyRetired);

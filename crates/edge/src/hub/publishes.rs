@@ -176,7 +176,7 @@ impl Publishes {
         self.bundled
     }
 
-    pub(super) fn tell_shards(&self, cx: &Context) {
+    pub(super) fn update_load_flags(&self, cx: &Context) {
         let has_many = self.pending.len() >= COLLECTED_FROM;
         let is_full = self.messages() >= PUBLISHES_MAX / 4 * 3 || self.bytes >= PUBLISHES_LEN_MAX / 2;
         for (flag, is_set) in [(&cx.shared.has_many_publishes, has_many), (&cx.shared.is_lane_full, is_full)]

@@ -81,7 +81,7 @@ impl RetainedAsks {
         let Some((conn, request)) = self.under_way.remove(&number) else { return Some(answer) };
         let page = match answer {
             SessionAnswer::Reply(SessionReplyBody::Retained { messages, next }) => {
-                let messages = messages.into_iter().map(|message| kept(link, payloads, message)).collect();
+                let messages = messages.into_iter().map(|message| convert(link, payloads, message)).collect();
                 Ok(RetainedPage { messages, next, after })
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
@@ -92,7 +92,7 @@ impl RetainedAsks {
     }
 }
 
-fn kept(link: &EdgeLink, payloads: &mut Payloads, retained: RetainedMessage) -> RetainedPublish<Outgoing> {
+fn convert(link: &EdgeLink, payloads: &mut Payloads, retained: RetainedMessage) -> RetainedPublish<Outgoing> {
     let RetainedMessage { id, message, expires_at_ms } = retained;
     let expires_at_ms = expires_at_ms.map(|expires| link.leader_clock().edge_ms(expires));
     RetainedPublish { id, message: payloads.retained(id, message), expires_at_ms }

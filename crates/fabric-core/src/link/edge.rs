@@ -318,14 +318,14 @@ impl EdgeLink {
     }
 
     pub fn handle_session_reply(&mut self, now_ms: EdgeMs, reply: SessionReply) {
-        let body = match self.requests.whole(reply.body) {
+        let body = match self.requests.assemble(reply.body) {
             Ok(Some(body)) => body,
             Ok(None) => return,
             // A session must not continue with only some of its subscriptions. The next link resends its `Bind`.
             Err(TooManyParts) => return self.restart(now_ms),
         };
         if matches!(body, SessionReplyBody::Refused(_))
-            && let Some(end) = self.requests.end_of_refused(reply.request)
+            && let Some(end) = self.requests.unbind_for_refused(reply.request)
         {
             self.request(SessionRequestBody::Unbind(end));
         }
@@ -561,7 +561,7 @@ impl EdgeLink {
         self.heartbeat_ms = welcome.heartbeat_ms.max(1);
         self.lease.begin(welcome.lease_ms);
         self.leader_clock.forget();
-        self.leader_clock.answered(self.greeted_ms, welcome.now_ms);
+        self.leader_clock.add_sample(self.greeted_ms, welcome.now_ms);
         self.send_heartbeat(now_ms);
         for (lane, seq) in &welcome.applied {
             self.applied_before(now_ms, *lane, *seq);
@@ -649,7 +649,7 @@ impl EdgeLink {
 
     fn heartbeat_answered(&mut self, nonce: u64, leader_ms: LeaderMs) {
         if let Some(sent_ms) = self.lease.answered(nonce) {
-            self.leader_clock.answered(sent_ms, leader_ms);
+            self.leader_clock.add_sample(sent_ms, leader_ms);
         }
     }
 

@@ -6,7 +6,7 @@ use cluster_proto::{EdgeMs, LeaderMs, PushHead};
 
 /// The number of samples kept, which covers some seconds of heartbeats. After the leader's clock is set, the estimate
 /// is wrong for at most that long.
-const ANSWERS_MAX: usize = 8;
+const SAMPLES_MAX: usize = 8;
 
 /// An estimate of the leader's clock that is never behind the real one. So no push is delivered after its expiry (I3),
 /// even if the process was paused while the frame waited in its socket.
@@ -27,12 +27,12 @@ impl LeaderClock {
         self.ahead_ms.clear();
     }
 
-    /// Adds a sample: the leader reported `leader_ms` in response to a request that was sent at `asked_ms`.
-    pub(super) fn answered(&mut self, asked_ms: EdgeMs, leader_ms: LeaderMs) {
-        if self.ahead_ms.len() == ANSWERS_MAX {
+    /// Adds a sample: the leader reported `leader_ms` in response to a request that was sent at `sent_ms`.
+    pub(super) fn add_sample(&mut self, sent_ms: EdgeMs, leader_ms: LeaderMs) {
+        if self.ahead_ms.len() == SAMPLES_MAX {
             self.ahead_ms.pop_front();
         }
-        self.ahead_ms.push_back(leader_ms.0.wrapping_sub(asked_ms.0) as i64);
+        self.ahead_ms.push_back(leader_ms.0.wrapping_sub(sent_ms.0) as i64);
     }
 
     /// Converts `leader_ms` to the edge's clock, erring on the early side. Without a sample, returns `EdgeMs::PAST`.
@@ -58,21 +58,21 @@ mod tests {
     fn the_fastest_of_the_last_answers_counts() {
         let mut clock = LeaderClock::default();
         // The leader is 1,000,000 ms ahead. It reads its clock 400 ms after the first request, 10 ms after the second.
-        clock.answered(EdgeMs(100), LeaderMs(1_000_500));
+        clock.add_sample(EdgeMs(100), LeaderMs(1_000_500));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_600));
-        clock.answered(EdgeMs(600), LeaderMs(1_000_610));
+        clock.add_sample(EdgeMs(600), LeaderMs(1_000_610));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
         // A request that took four seconds to reach the leader does not change the estimate.
-        clock.answered(EdgeMs(1_000), LeaderMs(1_005_000));
+        clock.add_sample(EdgeMs(1_000), LeaderMs(1_005_000));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
     }
 
     #[test]
     fn a_clock_that_was_set_is_followed_after_some_answers() {
         let mut clock = LeaderClock::default();
-        clock.answered(EdgeMs(0), LeaderMs(1_000));
-        for n in 1..=ANSWERS_MAX as u64 {
-            clock.answered(EdgeMs(n), LeaderMs(9_000 + n));
+        clock.add_sample(EdgeMs(0), LeaderMs(1_000));
+        for n in 1..=SAMPLES_MAX as u64 {
+            clock.add_sample(EdgeMs(n), LeaderMs(9_000 + n));
         }
         assert_eq!(clock.edge_ms(LeaderMs(10_000)), EdgeMs(1_000));
     }
@@ -81,14 +81,14 @@ mod tests {
     fn what_expires_before_our_clock_began_or_is_not_known_has_expired() {
         let mut clock = LeaderClock::default();
         assert_eq!(clock.edge_ms(LeaderMs(u64::MAX)), EdgeMs(0));
-        clock.answered(EdgeMs(5), LeaderMs(1_000_000));
+        clock.add_sample(EdgeMs(5), LeaderMs(1_000_000));
         assert_eq!(clock.edge_ms(LeaderMs(10)), EdgeMs(0));
     }
 
     #[test]
     fn of_a_head_only_the_expiry_changes() {
         let mut clock = LeaderClock::default();
-        clock.answered(EdgeMs(0), LeaderMs(1_000));
+        clock.add_sample(EdgeMs(0), LeaderMs(1_000));
         let head = clock.edge_head(PushHead::new(PushId(7), LeaderMs(1_500)).with_urgency(true));
         assert_eq!((head.id(), head.expires_at_ms(), head.is_urgent()), (PushId(7), EdgeMs(500), true));
     }

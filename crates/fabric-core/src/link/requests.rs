@@ -32,7 +32,7 @@ pub struct TooManyParts;
 pub struct Requests {
     kept: BTreeMap<u64, SessionRequestBody>,
     /// The requests on this link that are not kept, but whose replies the caller expects.
-    heard: BTreeSet<u64>,
+    expected: BTreeSet<u64>,
     /// The binds that were sent on this link and then abandoned. The caller ends the binding when the reply arrives.
     given_up: BTreeSet<u64>,
     /// The subscriptions received for the next `Bound` on this link, at most [`SUBSCRIPTIONS_AHEAD_MAX`].
@@ -52,7 +52,7 @@ impl Requests {
     pub fn new(kept_max: usize) -> Self {
         Self {
             kept: BTreeMap::new(),
-            heard: BTreeSet::new(),
+            expected: BTreeSet::new(),
             given_up: BTreeSet::new(),
             subscriptions: Vec::new(),
             sent_upto: 0,
@@ -88,7 +88,7 @@ impl Requests {
         | SessionRequestBody::Inbox(_)
         | SessionRequestBody::ConfirmFilters = body
         {
-            self.heard.insert(request);
+            self.expected.insert(request);
         }
         SessionRequest { request, body }
     }
@@ -100,7 +100,7 @@ impl Requests {
 
     /// Buffers a `Subscriptions` reply and returns `None`. Returns any other reply, after adding the buffered
     /// subscriptions if it is a `Bound` or `Rebound`.
-    pub fn whole(&mut self, mut body: SessionReplyBody) -> Result<Option<SessionReplyBody>, TooManyParts> {
+    pub fn assemble(&mut self, mut body: SessionReplyBody) -> Result<Option<SessionReplyBody>, TooManyParts> {
         match &mut body {
             SessionReplyBody::Subscriptions(part) => {
                 if self.subscriptions.len() + part.len() > SUBSCRIPTIONS_AHEAD_MAX {
@@ -120,15 +120,15 @@ impl Requests {
     /// Returns the `Unbind` to send if the refused `request` is a `Bind` with a persistent session or a will.
     /// The same `Bind` may have succeeded on an earlier link, and left the session attached to this
     /// connection.
-    pub fn end_of_refused(&self, request: u64) -> Option<Unbind> {
+    pub fn unbind_for_refused(&self, request: u64) -> Option<Unbind> {
         let bind = self.kept.get(&request)?.bind()?;
-        (bind.session_expiry_s > 0 || bind.will.is_some()).then(|| end_of(bind))
+        (bind.session_expiry_s > 0 || bind.will.is_some()).then(|| unbind_for(bind))
     }
 
     /// Removes a request whose reply has arrived, and returns whether that reply was expected.
     pub fn answer(&mut self, request: u64) -> bool {
         self.given_up.remove(&request);
-        self.kept.remove(&request).is_some() || self.heard.remove(&request)
+        self.kept.remove(&request).is_some() || self.expected.remove(&request)
     }
 
     /// Holds back `request`, which must be the newest, and all later kept requests, until the receipts up to
@@ -164,7 +164,7 @@ impl Requests {
         } else if is_live && request <= self.on_link_upto {
             return self.kept.contains_key(&request) && self.given_up.insert(request);
         } else {
-            self.end_instead(request);
+            self.replace_with_unbind(request);
         }
         false
     }
@@ -172,10 +172,10 @@ impl Requests {
     /// Prepares for a new link: marks the kept requests as unsent, and forgets all others.
     pub fn rewind(&mut self) {
         self.on_link_upto = 0;
-        self.heard.clear();
+        self.expected.clear();
         self.subscriptions = Vec::new();
         for request in std::mem::take(&mut self.given_up) {
-            self.end_instead(request);
+            self.replace_with_unbind(request);
         }
     }
 
@@ -184,11 +184,11 @@ impl Requests {
     /// Resending the `Bind` could take over a newer connection of the terminal. Dropping it is not enough,
     /// because the leader may have attached the session to the ended connection. If the leader has not, the
     /// `Unbind` has no effect.
-    fn end_instead(&mut self, request: u64) {
+    fn replace_with_unbind(&mut self, request: u64) {
         if let Some(body) = self.kept.get_mut(&request)
             && let Some(bind) = body.bind()
         {
-            *body = SessionRequestBody::Unbind(end_of(bind));
+            *body = SessionRequestBody::Unbind(unbind_for(bind));
         }
     }
 
@@ -214,7 +214,7 @@ impl Requests {
 
 /// Returns the `Unbind` for a connection that never received its `Bound`, and so has no epoch. The will is
 /// discarded, because the CONNECT was not accepted ([MQTT-3.1.2-7]).
-fn end_of(bind: &Bind) -> Unbind {
+fn unbind_for(bind: &Bind) -> Unbind {
     Unbind {
         app: bind.app,
         terminal: bind.terminal.clone(),
@@ -380,10 +380,10 @@ mod tests {
             })
         };
         let mut requests = Requests::new(8);
-        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("lost")])), Ok(None));
+        assert_eq!(requests.assemble(SessionReplyBody::Subscriptions(vec![held("lost")])), Ok(None));
         requests.rewind();
-        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("b")])), Ok(None));
-        assert_eq!(requests.whole(bound(vec![held("a")])), Ok(Some(bound(vec![held("a"), held("b")]))));
-        assert_eq!(requests.whole(bound(Vec::new())), Ok(Some(bound(Vec::new()))));
+        assert_eq!(requests.assemble(SessionReplyBody::Subscriptions(vec![held("b")])), Ok(None));
+        assert_eq!(requests.assemble(bound(vec![held("a")])), Ok(Some(bound(vec![held("a"), held("b")]))));
+        assert_eq!(requests.assemble(bound(Vec::new())), Ok(Some(bound(Vec::new()))));
     }
 }
