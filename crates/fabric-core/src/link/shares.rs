@@ -25,16 +25,13 @@
 //! deliveries that its session resumes come on top. Every returned push was held before. Pushes for which no
 //! member has room stay in the tables.
 
+mod credits;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use cluster_proto::{
-    Assignment, Outcome, PushId, Qos, TerminalNo, TerminalSet,
-    limits::OWED_PER_PULL_MAX,
-    link::{Credit, HeldForShare, SharedInFlight},
-};
+use cluster_proto::{Assignment, Outcome, PushId, Qos, TerminalNo, TerminalSet, limits::OWED_PER_PULL_MAX};
 
 pub use self::window::SHARED_WINDOW;
 use self::window::Window;
@@ -386,14 +383,6 @@ impl ShareTurns {
         Some(Given { member, granted, dup })
     }
 
-    /// Shrinks the window of a member that was given a large message, so that its edge does not queue many of them.
-    pub fn gave_large(&mut self, member: TerminalNo) {
-        if let Some(m) = self.members.get_mut(&member) {
-            m.window.limit_pace();
-            self.update_open(member);
-        }
-    }
-
     pub fn drop_returned(&mut self, share: TerminalNo, push: PushId) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.returned.remove(&push);
@@ -487,65 +476,6 @@ impl ShareTurns {
         let held = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push));
         if let Some(held) = held.filter(|held| held.member == member) {
             held.begun = true;
-        }
-    }
-
-    /// Stops counting the pushes that a member has acknowledged against its window. The member holds them until their
-    /// receipts are committed.
-    pub fn credit(&mut self, credit: &Credit) {
-        let Some(m) = self.members.get_mut(&credit.member) else { return };
-        for (push, share) in &credit.pushes {
-            let held = self.shares.get_mut(share).and_then(|s| s.held.get_mut(push));
-            if let Some(held) = held.filter(|held| held.member == credit.member && held.place != Place::Freed)
-            {
-                held.place = Place::Freed;
-                m.freed += 1;
-            }
-        }
-        // All pushes count towards the member's rate of acknowledgements, even those whose receipt was committed before
-        // this credit arrived.
-        m.window.acknowledged(credit.pushes.len(), credit.receive_maximum);
-        self.busy.insert(credit.member);
-        self.update_open(credit.member);
-    }
-
-    /// Ends the period over which the members' acknowledgements are counted to size their windows.
-    ///
-    /// Returns the pushes that the leader should ask members to give back. These are the newest pushes of
-    /// each member that holds more than its window, if another member has room. No push is listed twice.
-    pub fn end_period(&mut self) -> Vec<HeldForShare> {
-        let mut reclaimed = Vec::new();
-        for member in std::mem::take(&mut self.busy) {
-            let Some(m) = self.members.get_mut(&member) else { continue };
-            m.window.end_period();
-            if m.window.has_pace() || m.surplus() > 0 {
-                self.busy.insert(member);
-            }
-            self.update_open(member);
-            self.reclaim_surplus(member, &mut reclaimed);
-        }
-        reclaimed
-    }
-
-    fn reclaim_surplus(&mut self, member: TerminalNo, reclaimed: &mut Vec<HeldForShare>) {
-        let Some(m) = self.members.get(&member) else { return };
-        if !m.live || !m.shares.iter().any(|share| self.has_room(*share)) {
-            return;
-        }
-        let mut left = m.surplus();
-        for &(push, share) in m.held.iter().rev() {
-            if left == 0 {
-                return;
-            }
-            let Some(s) = self.shares.get_mut(&share) else { continue };
-            let Some(held) = s.held.get_mut(&push).filter(|held| held.place != Place::Freed) else {
-                continue;
-            };
-            left -= 1;
-            if held.place == Place::Taken && !held.begun && !s.open.is_empty() {
-                held.place = Place::Reclaimed;
-                reclaimed.push((SharedInFlight { push, share, member }, held.assignment));
-            }
         }
     }
 

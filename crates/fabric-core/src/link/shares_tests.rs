@@ -1,5 +1,7 @@
 //! Tests whose turn it is in a share, and what becomes of the pushes that its members hold.
 
+use cluster_proto::link::Credit;
+
 use super::*;
 
 const SHARE: TerminalNo = TerminalNo(900);
