@@ -155,7 +155,7 @@ pub(super) fn change(
         LoginChange::ProveIds(app, ids) => owners::prove(txn, app, &ids),
         LoginChange::SetOwner(app, id, owner) => owners::replace(txn, app, &id, owner),
         LoginChange::RemoveStep(name) => edit(txn, |logins, _| {
-            logins.steps.remove(place(&logins.steps, &name)?);
+            logins.steps.remove(step_index(&logins.steps, &name)?);
             Ok(())
         }),
         LoginChange::SetRules(app, rules) => edit(txn, |logins, _| {
@@ -272,7 +272,7 @@ fn replace(
     let mut all_options = OptionsByStep::default();
     for (step, options) in steps {
         counts.changes += 1;
-        let id = place(&old, &step.name).map_or(counts.changes, |at| old[at].id);
+        let id = step_index(&old, &step.name).map_or(counts.changes, |at| old[at].id);
         logins.steps.push(LoginStep { id, ..step });
         all_options.0.extend((options != StepOptions::default()).then_some((id, options)));
     }
@@ -331,17 +331,17 @@ fn set_step_with(
 
 fn set_step(steps: &mut Vec<LoginStep>, mut step: LoginStep, before: Option<String>) -> Result<(), Refusal> {
     let mut at = steps.len();
-    if let Ok(own) = place(steps, &step.name) {
+    if let Ok(own) = step_index(steps, &step.name) {
         (step.id, at) = (steps.remove(own).id, own);
     }
     if let Some(before) = before.filter(|before| *before != step.name) {
-        at = place(steps, &before)?;
+        at = step_index(steps, &before)?;
     }
     steps.insert(at, step);
     Ok(())
 }
 
-fn place(steps: &[LoginStep], name: &str) -> Result<usize, Refusal> {
+fn step_index(steps: &[LoginStep], name: &str) -> Result<usize, Refusal> {
     steps.iter().position(|step| step.name == name).ok_or_else(|| Refusal::UnknownLogin(name.to_owned()))
 }
 

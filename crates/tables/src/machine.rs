@@ -87,21 +87,21 @@ impl StateMachine {
         entries: Vec<(EntryPosition, Option<CommandBatch>)>,
         membership: Option<Vec<u8>>,
         effects: &mut Vec<Effect>,
-        mut after_slice: impl FnMut(),
+        mut after_commit: impl FnMut(),
     ) -> Result<Vec<Vec<Applied>>, StoreError> {
         let mut entries = entries.into_iter();
-        let mut results = self.apply_slice(&mut entries, membership, effects)?;
-        after_slice();
+        let mut results = self.apply_transaction(&mut entries, membership, effects)?;
+        after_commit();
         while entries.len() > 0 {
-            results.extend(self.apply_slice(&mut entries, None, effects)?);
-            after_slice();
+            results.extend(self.apply_transaction(&mut entries, None, effects)?);
+            after_commit();
         }
         Ok(results)
     }
 
     /// Applies and commits entries in one transaction, until that is full. If `membership` is given, applies
     /// all entries, because the membership must be written atomically with the entry that changed it.
-    fn apply_slice(
+    fn apply_transaction(
         &mut self,
         entries: &mut impl ExactSizeIterator<Item = (EntryPosition, Option<CommandBatch>)>,
         membership: Option<Vec<u8>>,

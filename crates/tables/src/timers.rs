@@ -28,7 +28,7 @@ const QUEUES: [Queue; 6] =
     [Queue::Session, Queue::Will, Queue::Expiry, Queue::Release, Queue::Retained, Queue::Fallback];
 /// The most queue items that one search reads to learn their apps. It reads the oldest due item, and then
 /// those that have become due since the last search.
-const OPENED_MAX: usize = 64;
+const ITEMS_READ_MAX: usize = 64;
 /// If a search has not read all due items, it also checks the indexes of this many apps for due items.
 const APPS_SEARCHED_MAX: usize = 512;
 /// A placeholder app for indexing fallback deadlines whose push was purged below level 9, so that their app
@@ -74,9 +74,9 @@ impl DueApps {
         let mut opened = vec![oldest.clone()];
         view.scan(&from, end, &mut |key, _| {
             opened.push(Key::from(key));
-            Ok(opened.len() < OPENED_MAX)
+            Ok(opened.len() < ITEMS_READ_MAX)
         })?;
-        let mut is_incomplete = *oldest < from || opened.len() == OPENED_MAX;
+        let mut is_incomplete = *oldest < from || opened.len() == ITEMS_READ_MAX;
         let mut candidates: BTreeSet<_> = self.apps.iter().copied().take(APPS_SEARCHED_MAX).collect();
         self.apps.clear();
         for key in &opened {

@@ -42,7 +42,7 @@ impl Tables {
     pub fn access_due(&self, now_ms: u64) -> bool {
         self.ask(|view| {
             Ok(!due(view, now_ms, 1)?.is_empty()
-                || revocations::is_any_over(view, now_ms)?
+                || revocations::has_expired(view, now_ms)?
                 || !signing::expired(view, now_ms)?.is_empty())
         })
     }

@@ -29,7 +29,8 @@ impl Tables {
     /// oldest first. With `app`, reads only the lists of that app and of the cluster.
     pub fn audit(&self, app: Option<AppId>, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
         self.ask_snapshot(|tables| {
-            let ordinals = |place| wanted(tables, place, |row| row.no > after && row.at_ms >= since_ms);
+            let ordinals =
+                |place| ordinals_from(tables, place, |row| row.no > after && row.at_ms >= since_ms);
             merged(tables, app, ordinals, false, limit)
         })
     }
@@ -38,8 +39,8 @@ impl Tables {
     pub fn audit_back(&self, app: Option<AppId>, since_ms: u64, before: u64, limit: usize) -> Vec<AuditRow> {
         self.ask_snapshot(|tables| {
             let ordinals = |place| {
-                let start = wanted(tables, place, |row| row.at_ms >= since_ms)?.start;
-                Ok(start..wanted(tables, place, |row| row.no >= before)?.start)
+                let start = ordinals_from(tables, place, |row| row.at_ms >= since_ms)?.start;
+                Ok(start..ordinals_from(tables, place, |row| row.no >= before)?.start)
             };
             merged(tables, app, ordinals, true, limit)
         })
@@ -133,7 +134,7 @@ fn kept(tables: &impl Read, (app, shelf): Place) -> Result<Range<u64>, StoreErro
 
 /// Finds the first record of an audit list (shelf) that satisfies `is_wanted` by binary search, and returns the
 /// ordinals from there to the end of the list.
-fn wanted(
+fn ordinals_from(
     tables: &impl Read,
     place: Place,
     is_wanted: impl Fn(&AuditRow) -> bool,

@@ -38,33 +38,33 @@ pub(crate) fn drain(
     }
     let since_ms = txn.head.at_ms;
     orders.drains.entry(node).or_insert(Order { rate, terminals, since_ms }).rate = rate;
-    keep(txn, &orders)
+    store(txn, &orders)
 }
 
 pub(crate) fn undrain(txn: &mut Txn<'_>, node: NodeId) -> Result<Applied, StoreError> {
     let mut orders = orders(txn)?;
     orders.drains.remove(&node);
-    keep(txn, &orders)
+    store(txn, &orders)
 }
 
 pub(crate) fn rebalance(txn: &mut Txn<'_>, rate: u32, terminals: u64) -> Result<Applied, StoreError> {
     let mut orders = orders(txn)?;
     let since_ms = txn.head.at_ms;
     orders.rebalance.get_or_insert(Order { rate, terminals, since_ms }).rate = rate;
-    keep(txn, &orders)
+    store(txn, &orders)
 }
 
 pub(crate) fn end_rebalance(txn: &mut Txn<'_>, since_ms: Option<u64>) -> Result<Applied, StoreError> {
     let mut orders = orders(txn)?;
     orders.rebalance.take_if(|order| since_ms.is_none_or(|since_ms| since_ms == order.since_ms));
-    keep(txn, &orders)
+    store(txn, &orders)
 }
 
 fn orders(txn: &Txn<'_>) -> Result<Orders, StoreError> {
     Ok(txn.read(&keys::orders())?.unwrap_or_default())
 }
 
-fn keep(txn: &mut Txn<'_>, orders: &Orders) -> Result<Applied, StoreError> {
+fn store(txn: &mut Txn<'_>, orders: &Orders) -> Result<Applied, StoreError> {
     match *orders == Orders::default() {
         true => txn.delete(keys::orders()),
         false => txn.put(keys::orders(), orders),

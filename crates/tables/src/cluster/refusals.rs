@@ -51,7 +51,7 @@ pub(crate) fn remember_in_bundle(
 }
 
 fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<(), StoreError> {
-    let key_of = |seq| keys::refusals(origin.edge, place(origin.lane), seq);
+    let key_of = |seq| keys::refusals(origin.edge, lane_index(origin.lane), seq);
     let mut row = txn.read::<RefusalsRow>(&key_of(origin.seq))?.unwrap_or_default();
     if row.0.is_empty() {
         let remembered = match origin.lane {
@@ -61,7 +61,7 @@ fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<
         };
         let needed = key_of(origin.seq.saturating_sub(remembered));
         // Each new row removes up to two outdated ones, so that those do not accumulate.
-        let oldest = txn.keys(&keys::refusals_of(origin.edge, place(origin.lane)), 2)?;
+        let oldest = txn.keys(&keys::refusals_of(origin.edge, lane_index(origin.lane)), 2)?;
         oldest.into_iter().filter(|key| *key < needed).for_each(|key| txn.delete(key));
     }
     // The row stays sorted, because apply admits a lane's commands in sequence order.
@@ -71,7 +71,7 @@ fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<
 }
 
 fn remember_number(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreError> {
-    let key = keys::edge_refused(origin.edge, place(origin.lane));
+    let key = keys::edge_refused(origin.edge, lane_index(origin.lane));
     let mut row = txn.read::<RefusedRow>(&key)?.unwrap_or_default();
     if row.seqs.len() >= REFUSALS_REMEMBERED {
         row.seqs.remove(0);
@@ -84,7 +84,7 @@ fn remember_number(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreError>
 /// Returns which messages of a command were refused, and why. A refusal from below level 9 has no stored reason, and is
 /// reported as `RefuseReason::Quota`.
 pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults, StoreError> {
-    let row = read::<RefusalsRow>(tables, &keys::refusals(origin.edge, place(origin.lane), origin.seq))?;
+    let row = read::<RefusalsRow>(tables, &keys::refusals(origin.edge, lane_index(origin.lane), origin.seq))?;
     let stored = row.unwrap_or_default().0.into_iter().find(|(seq, _)| *seq == origin.seq);
     let mut results = stored.map(|(_, results)| results).unwrap_or_default();
     if numbers(tables, origin.edge, origin.lane)?.binary_search(&origin.seq).is_ok() {
@@ -117,7 +117,7 @@ impl Earlier {
             return Ok(true);
         }
         let seq = origin.seq.saturating_sub(distance.into());
-        let row = match self.0.entry(keys::refusals(origin.edge, place(origin.lane), seq)) {
+        let row = match self.0.entry(keys::refusals(origin.edge, lane_index(origin.lane), seq)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let row = txn.read::<RefusalsRow>(new.key())?.unwrap_or_default();
@@ -134,20 +134,22 @@ pub(super) fn first(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Opti
     if let Some(first) = numbers(tables, edge, lane)?.first() {
         return Ok(Some(*first));
     }
-    let Some(key) = tables.keys(&keys::refusals_of(edge, place(lane)), 1)?.pop() else { return Ok(None) };
+    let Some(key) = tables.keys(&keys::refusals_of(edge, lane_index(lane)), 1)?.pop() else {
+        return Ok(None);
+    };
     Ok(read::<RefusalsRow>(tables, &key)?.and_then(|row| Some(row.0.first()?.0)))
 }
 
 /// Forgets the refusals of an edge whose incarnation has ended.
 pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
-    let of_lanes = LANES.map(|lane| keys::edge_refused(edge, place(lane)));
+    let of_lanes = LANES.map(|lane| keys::edge_refused(edge, lane_index(lane)));
     for key in of_lanes.into_iter().chain([keys::refused_in_bundles(edge), keys::bundle_progress(edge)]) {
         if txn.get(&key)?.is_some() {
             txn.delete(key);
         }
     }
     for lane in LANES {
-        txn.keys(&keys::refusals_of(edge, place(lane)), usize::MAX)?
+        txn.keys(&keys::refusals_of(edge, lane_index(lane)), usize::MAX)?
             .into_iter()
             .for_each(|key| txn.delete(key));
     }
@@ -156,9 +158,9 @@ pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> 
 
 /// Returns a lane's sequence numbers that were refused below level 9, in ascending order.
 fn numbers(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Vec<u64>, StoreError> {
-    Ok(read::<RefusedRow>(tables, &keys::edge_refused(edge, place(lane)))?.unwrap_or_default().seqs)
+    Ok(read::<RefusedRow>(tables, &keys::edge_refused(edge, lane_index(lane)))?.unwrap_or_default().seqs)
 }
 
-fn place(lane: Lane) -> u8 {
+fn lane_index(lane: Lane) -> u8 {
     LANES.iter().position(|other| *other == lane).unwrap_or_default() as u8
 }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Revocations, each with the log time at which it is removed.
-type Standing = Vec<(Revocation, u64)>;
+type RevocationList = Vec<(Revocation, u64)>;
 
 impl Tables {
     /// Returns the revocations of API tokens, of the cluster and of all apps.
@@ -79,7 +79,7 @@ fn with_added(
     txn: &Txn<'_>,
     room: Option<AppId>,
     new: Vec<(Revocation, u64)>,
-) -> Result<Standing, StoreError> {
+) -> Result<RevocationList, StoreError> {
     let mut ids = BTreeSet::new();
     let mut names = Vec::new();
     for (revocation, _) in &new {
@@ -88,7 +88,7 @@ fn with_added(
             Revocation::Name { .. } => names.push(revocation),
         }
     }
-    let mut all = standing(txn, room)?;
+    let mut all = read_list(txn, room)?;
     all.retain(|(earlier, _)| match earlier {
         Revocation::Id(id) => !ids.contains(id),
         Revocation::Name { .. } => !names.iter().any(|name| name.includes(earlier)),
@@ -98,7 +98,7 @@ fn with_added(
     Ok(all)
 }
 
-pub(super) fn is_any_over(tables: &impl Read, now_ms: u64) -> Result<bool, StoreError> {
+pub(super) fn has_expired(tables: &impl Read, now_ms: u64) -> Result<bool, StoreError> {
     Ok(rooms(tables)?.iter().flat_map(|(_, all)| all).any(|(_, until_ms)| *until_ms <= now_ms))
 }
 
@@ -116,15 +116,15 @@ pub(super) fn expire(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 
 /// Removes the revocations of a deleted app, whose tokens are invalid anyway.
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
-    if !standing(txn, Some(app))?.is_empty() {
+    if !read_list(txn, Some(app))?.is_empty() {
         store(txn, Some(app), Vec::new());
     }
     Ok(())
 }
 
 /// Returns the cluster's list of revocations, and those of the apps that have any.
-fn rooms(tables: &impl Read) -> Result<Vec<(Option<AppId>, Standing)>, StoreError> {
-    let mut rooms = vec![(None, standing(tables, None)?)];
+fn rooms(tables: &impl Read) -> Result<Vec<(Option<AppId>, RevocationList)>, StoreError> {
+    let mut rooms = vec![(None, read_list(tables, None)?)];
     tables.scan_prefix(&keys::revoked_tokens_of_apps(), &mut |key, bytes| {
         let app = keys::app_of(key).ok_or_else(|| StoreError::damaged("key of revocations", key))?;
         rooms.push((Some(app), RevocationsRow::decode(key, bytes)?.0));
@@ -133,11 +133,11 @@ fn rooms(tables: &impl Read) -> Result<Vec<(Option<AppId>, Standing)>, StoreErro
     Ok(rooms)
 }
 
-fn standing(tables: &impl Read, room: Option<AppId>) -> Result<Standing, StoreError> {
+fn read_list(tables: &impl Read, room: Option<AppId>) -> Result<RevocationList, StoreError> {
     Ok(read::<RevocationsRow>(tables, &keys::revoked_tokens(room))?.unwrap_or_default().0)
 }
 
-fn store(txn: &mut Txn<'_>, room: Option<AppId>, all: Standing) {
+fn store(txn: &mut Txn<'_>, room: Option<AppId>, all: RevocationList) {
     let version = txn.head.commands;
     if room.is_some() && all.is_empty() {
         txn.delete(keys::revoked_tokens(room));

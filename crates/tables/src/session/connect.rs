@@ -39,11 +39,11 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
             Ok(Applied::Unfinished)
         }
         // The same CONNECT again: a proposal may be repeated around a leader change.
-        ExistingSession { no: Some(no), row: Some(row), is_own: true } => go_on(txn, no, row, open, true),
+        ExistingSession { no: Some(no), row: Some(row), is_own: true } => attach(txn, no, row, open, true),
         ExistingSession { no: Some(no), row: Some(mut row), .. } if resumes(txn, open, &row) => {
             row.present = !imported::take_resubscribe(txn, no, &row)?;
             let will = wills::replaced(txn, no, &mut row)?;
-            let answer = go_on(txn, no, row, open, false)?;
+            let answer = attach(txn, no, row, open, false)?;
             wills::publish(txn, will)?;
             Ok(answer)
         }
@@ -95,7 +95,7 @@ pub(crate) fn open_with_rules(
 }
 
 /// Attaches the connection to an existing session. `is_own` means that this CONNECT was applied before.
-fn go_on(
+fn attach(
     txn: &mut Txn<'_>,
     no: TerminalNo,
     mut row: SessionRow,
@@ -105,7 +105,7 @@ fn go_on(
     wills::set(txn, no, &mut row, open.will.as_ref())?;
     session::resume(txn, no, &mut row, &open.holder, open.expiry_s)?;
     if let Some(unacknowledged) = open.unacknowledged.as_deref().filter(|_| row.present) {
-        exchanges::hand_on(txn, no, unacknowledged, is_own)?;
+        exchanges::replace_unacknowledged(txn, no, unacknowledged, is_own)?;
     }
     let mut opened = answers::opened(txn, no, &row)?;
     if let Applied::Session { subscriptions, outbound, inbound, .. } = &mut opened
@@ -142,7 +142,7 @@ pub(crate) fn detach(
     } else if row.detached_at_ms.is_none() {
         let will = wills::lost(txn, no, &mut row, (txn.now_ms(), expiry_s), true)?;
         if let Some(unacknowledged) = unacknowledged {
-            exchanges::hand_on(txn, no, &unacknowledged, false)?;
+            exchanges::replace_unacknowledged(txn, no, &unacknowledged, false)?;
         }
         session::detach(txn, no, &mut row, expiry_s)?;
         wills::publish(txn, will)?;

@@ -81,7 +81,7 @@ pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<()
 
 /// Returns whether a session has too many subscriptions and exchanges for [`end_at_once`].
 pub(super) fn needs_steps(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
-    Ok(txn.has(Feature::DeferredWork) && Parts::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
+    Ok(txn.has(Feature::DeferredWork) && KeysToRemove::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
 }
 
 /// Ends a session and removes all its rows in this entry, whatever the budget, for a command that cannot be repeated.
@@ -161,7 +161,8 @@ fn end_one(
     let Some(TerminalRow { app, .. }) = txn.read(&keys::terminal(no))? else { return Ok(true) };
     let cursor = if is_remnant(&row) { txn.get(&keys::remnant_cursor(no))? } else { None };
     let limit = FEW_PARTS + txn.budget.items(ROWS_PER_PART);
-    let Parts { subscriptions, exchanges, rest } = Parts::read(txn, no, cursor.as_deref(), limit)?;
+    let KeysToRemove { subscriptions, exchanges, rest } =
+        KeysToRemove::read(txn, no, cursor.as_deref(), limit)?;
     txn.budget.charge((subscriptions.len() + exchanges.len()).saturating_sub(FEW_PARTS) * ROWS_PER_PART);
     let are_all = rest.is_none();
     match rest {
@@ -217,13 +218,13 @@ fn end_one(
 }
 
 /// The keys of a session's rows that are removed in this entry.
-struct Parts {
+struct KeysToRemove {
     subscriptions: Vec<Key>,
     exchanges: Vec<Key>,
     rest: Rest,
 }
 
-impl Parts {
+impl KeysToRemove {
     /// Reads up to `limit` keys of a session's subscriptions and exchanges, from `cursor` on. Without the cursor, each
     /// step would pass over the tombstones of all earlier steps.
     fn read(txn: &Txn<'_>, no: TerminalNo, cursor: Option<&[u8]>, limit: usize) -> Result<Self, StoreError> {

@@ -149,7 +149,7 @@ fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, Sto
 /// Replaces a session's stored QoS 1 deliveries with those that a closed or replaced connection left
 /// unacknowledged. `is_own` means that the new connection already holds the session. Rows that it has written
 /// since are then kept.
-pub(super) fn hand_on(
+pub(super) fn replace_unacknowledged(
     txn: &mut Txn<'_>,
     no: TerminalNo,
     unacknowledged: &[Unacknowledged],

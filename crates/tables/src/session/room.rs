@@ -20,7 +20,7 @@ const REMOVED_ROWS_MAX: usize = 10_000;
 pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     // A block's owed rows are read once for all its terminals. The first terminal's block is read in any case.
     let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
-    with_room(txn, nos, |no| {
+    count_within_limit(txn, nos, |no| {
         let mut rows = vec![keys::subscriptions(no), keys::outbounds(no), keys::inbounds(no)];
         rows.push(keys::owed_all(no));
         if blocks.insert(no.block()) {
@@ -34,16 +34,16 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
 /// push may rewrite a whole bundle.
 pub(super) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     if !txn.has(Feature::BoundedSessionEnd) {
-        return with_room(txn, nos, |no| ([keys::subscriptions(no)], 0));
+        return count_within_limit(txn, nos, |no| ([keys::subscriptions(no)], 0));
     }
-    with_room(txn, nos, |no| {
+    count_within_limit(txn, nos, |no| {
         ([keys::subscriptions(no), keys::owed_all(no), keys::outbounds(no)], txn.young_owed(no).len())
     })
 }
 
 /// Returns how many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together, counting at least the first. `rows_of`
 /// returns the prefixes of a terminal's rows, and a number of further rows to count.
-fn with_room<P: IntoIterator<Item = Key>>(
+fn count_within_limit<P: IntoIterator<Item = Key>>(
     txn: &Txn<'_>,
     nos: &[TerminalNo],
     mut rows_of: impl FnMut(TerminalNo) -> (P, usize),

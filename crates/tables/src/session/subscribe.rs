@@ -25,7 +25,7 @@ pub(crate) fn add(
         Ok(found) => found,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
-    if is_foreign(&found) {
+    if belongs_to_other_connection(&found) {
         return Ok(Applied::Refused(Refusal::Stale));
     }
     let wanted: Vec<_> = wanted.iter().filter(|wanted| subscription::is_valid(&wanted.filter)).collect();
@@ -62,7 +62,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
         Ok(found) => found,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
-    if is_foreign(&found) {
+    if belongs_to_other_connection(&found) {
         return Ok(Applied::Refused(Refusal::Stale));
     }
     let ExistingSession { no: Some(no), row: Some(mut row), is_own: true } = found else {
@@ -85,7 +85,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
 }
 
 /// Returns whether the terminal has a persistent session that another connection opened last.
-fn is_foreign(found: &ExistingSession) -> bool {
+fn belongs_to_other_connection(found: &ExistingSession) -> bool {
     !found.is_own && found.row.as_ref().is_some_and(|row| row.expiry_s > 0)
 }
 

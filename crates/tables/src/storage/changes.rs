@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_comes_and_goes_never_reaches_the_database_but_one_that_it_had_does() {
+    fn a_deletion_is_written_only_if_the_database_may_have_the_row() {
         let mut changes = Changes::default();
         put(&mut changes, [0x30, 1], true);
         *changes.touch(key([0x30, 2]), false) = Change::Delete;
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_finds_what_came_since_the_last_in_order() {
+    fn a_scan_sees_the_changes_since_the_previous_scan_in_key_order() {
         let mut changes = Changes::default();
         let found = |changes: &Changes| -> Vec<u8> {
             let pushes = changes.in_order(Family::Pushes);

@@ -175,7 +175,7 @@ mod tests {
         }
 
         #[test]
-        fn a_key_is_what_was_put_together(parts in proptest::collection::vec(bytes(), 0..4)) {
+        fn extending_a_key_concatenates_the_bytes(parts in proptest::collection::vec(bytes(), 0..4)) {
             let mut key = Key::new();
             parts.iter().for_each(|part| key.extend(part));
             prop_assert_eq!(&key[..], parts.concat());

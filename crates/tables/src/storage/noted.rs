@@ -38,7 +38,7 @@ impl Noted {
         let mut notes = std::mem::take(&mut self.entry);
         // The stable sort is fast on input that is mostly sorted.
         notes.sort_by_key(|(about, _)| *about);
-        notes.dedup_by(|(about, note), (first, kept)| about == first && kept.take_in(note));
+        notes.dedup_by(|(about, note), (first, kept)| about == first && kept.merge_from(note));
         for alike in notes.chunk_by(|((app, _, kind), _), (other, _)| (*app, *kind) == (other.0, other.2)) {
             let ((app, _, kind), _) = alike[0];
             *self.tally.states.entry((app, kind)).or_default() +=
@@ -86,7 +86,7 @@ impl Note {
     }
 
     /// Merges `other` into this note if both hold terminals, and returns whether it did.
-    fn take_in(&mut self, other: &Self) -> bool {
+    fn merge_from(&mut self, other: &Self) -> bool {
         let (Self::Gained(ours), Self::Gained(theirs)) = (self, other) else { return false };
         *ours |= theirs;
         true

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_begins_behind_what_was_found_empty_and_before_what_was_written_since() {
+    fn a_scan_skips_the_range_found_empty_unless_a_row_was_written_there() {
         let (mut scan_starts, all, at) =
             (ScanStarts::default(), keys::expiries(), |ms| keys::expiry(ms, PushId(1)));
         assert_eq!(scan_starts.of(&all, &at(50)), Some(all.clone()));

@@ -233,7 +233,7 @@ impl<'a> Txn<'a> {
         for of_one in keys.chunk_by(|one, other| prefix(one) == prefix(other)) {
             let kept = of_one.first().and_then(|key| self.owed.lock().get(key));
             if let Some(CachedPrefix::Rows(kept)) = kept {
-                found.extend(kept.have(of_one));
+                found.extend(kept.has_each(of_one));
                 continue;
             }
             for key in of_one {
@@ -459,7 +459,7 @@ impl<'a> Txn<'a> {
     /// Calls `look` with the committed value of a row. `look` must not read the tables, because the row cache may be
     /// borrowed.
     fn show_stored<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
-        if !keys::is_read_again(key) {
+        if !keys::is_worth_caching(key) {
             return Ok(self.db.get_pinned(key)?.map(|bytes| look(&bytes)));
         }
         if let Some(known) = self.work.stored.borrow().recent(key) {

@@ -66,7 +66,7 @@ pub(crate) fn find_or_assign_temporary(
     id: &TerminalId,
 ) -> Result<TerminalNo, StoreError> {
     if let Some(no) = find(txn, app, id)? {
-        keep(txn, no)?;
+        cancel_free(txn, no)?;
         return Ok(no);
     }
     let no = assign_temporary(txn)?;
@@ -172,7 +172,7 @@ fn put_row(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attri
 }
 
 /// Removes a temporary number from the queue of numbers to free, because its client is using it again.
-fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+fn cancel_free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
     if let Some(upto) = row.waits_for.take() {
         txn.delete(keys::temporary_waiting(upto, no));

@@ -143,7 +143,7 @@ pub(crate) fn update(
         let own = overlay::own(txn, no, &row.attributes)?;
         let attributes = given(terminal, &sign_ins::inherited(txn, no, &own, terminal.alias.as_deref())?);
         if attributes != own {
-            relabel(txn, no, row, attributes)?;
+            set_own_attributes(txn, no, row, attributes)?;
         }
     }
     Ok(no)
@@ -153,11 +153,16 @@ pub(crate) fn update(
 pub(super) fn apply_record(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
     let own = overlay::own(txn, no, &row.attributes)?;
-    relabel(txn, no, row, own)
+    set_own_attributes(txn, no, row, own)
 }
 
 /// Replaces a terminal's own attributes, lays its user's record over them, and updates the indexes.
-fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, own: Attributes) -> Result<(), StoreError> {
+fn set_own_attributes(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    row: TerminalRow,
+    own: Attributes,
+) -> Result<(), StoreError> {
     let attributes = overlay::apply(txn, row.app, no, own)?;
     attributes::follow(txn, row.app, no, &row.attributes, &attributes)?;
     if attributes.alias != row.attributes.alias {
@@ -206,7 +211,7 @@ pub(crate) fn clear_alias(
         }
         let own = overlay::own(txn, no, &row.attributes)?;
         let attributes = Attributes { alias: None, ..sign_ins::inherited(txn, no, &own, Some(""))? };
-        relabel(txn, no, row, attributes)?;
+        set_own_attributes(txn, no, row, attributes)?;
     }
     // Without `only`, log out even if the terminal had no alias. A command with `only` may be a late retry,
     // and must not remove the next user's wake address.
@@ -255,7 +260,7 @@ pub(crate) fn change_values(
         if attributes.tags.len() > TAGS_MAX && attributes.tags.len() > own.tags.len() {
             full += 1;
         } else if attributes != own {
-            relabel(txn, no, row, attributes)?;
+            set_own_attributes(txn, no, row, attributes)?;
             changed += 1;
         }
     }

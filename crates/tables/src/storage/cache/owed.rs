@@ -159,7 +159,7 @@ impl CachedRows {
     }
 
     /// Returns for each key whether its row exists. The keys must be in ascending order.
-    pub(crate) fn have(&self, keys: &[Key]) -> impl Iterator<Item = bool> {
+    pub(crate) fn has_each(&self, keys: &[Key]) -> impl Iterator<Item = bool> {
         let mut rows = self.iter().peekable();
         keys.iter().map(move |key| {
             while rows.next_if(|(at, _)| at[..] < key[..]).is_some() {}

@@ -44,7 +44,7 @@ impl RowCache {
     /// Records the value that the database has for `key`. Must be called for every row that is written or deleted.
     #[inline]
     pub(crate) fn set(&mut self, key: &Key, value: Option<&[u8]>) {
-        if keys::is_read_again(key) {
+        if keys::is_worth_caching(key) {
             self.insert(key, value);
         }
     }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_row_was_never_comes_back_from_the_old_generation() {
+    fn the_old_generation_never_returns_an_outdated_value() {
         for newer in [Some(&b"new"[..]), None, Some(&[0; ROW_LEN_MAX + 1][..])] {
             let (mut cache, key) = (RowCache::default(), keys::push(PushId(0)));
             cache.set(&key, Some(b"old"));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_used_stays_while_others_pass() {
+    fn a_row_in_use_is_not_evicted() {
         let (mut cache, used) = (RowCache::default(), keys::push(PushId(0)));
         cache.set(&used, Some(b"row"));
         for id in 1..=3 * ROWS_MAX as u64 {

@@ -414,7 +414,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
 /// Returns whether apply is likely to look up this row again, so that caching it pays. Other rows are only scanned, or
 /// not read again.
 #[inline]
-pub(crate) fn is_read_again(key: &[u8]) -> bool {
+pub(crate) fn is_worth_caching(key: &[u8]) -> bool {
     !matches!(Family::of(key), Family::Payloads | Family::Owed | Family::Sets)
         && !matches!(
             key.first(),

@@ -55,7 +55,7 @@ fn keys_sort_in_scan_order() {
 }
 
 #[test]
-fn no_filter_s_blocks_contain_another_filter() {
+fn the_prefix_of_a_filter_matches_no_other_filter() {
     let prefix = filter_blocks(AppId(1), "a");
     for other in ["a\0", "a/b", "aa", "a\0\0\0\0\0"] {
         assert!(!filter(AppId(1), other, 0).starts_with(&prefix), "{other:?}");
@@ -63,7 +63,7 @@ fn no_filter_s_blocks_contain_another_filter() {
 }
 
 #[test]
-fn no_tag_s_or_alias_s_blocks_contain_another_s() {
+fn the_prefix_of_a_tag_or_alias_matches_no_other() {
     let app = AppId(1);
     let all = [
         tagged_blocks(app, "a", "b"),
@@ -98,7 +98,7 @@ fn tags_lie_in_the_order_of_their_families() {
 }
 
 #[test]
-fn fields_come_back_out() {
+fn fields_are_parsed_back_from_keys() {
     let key = set(PushId(4), 0x0102, 16);
     assert_eq!(block_and_kind_of(&key), Some((0x0102, 16)));
     assert_eq!(push_of(&owed(false, TerminalNo(1), PushId(77))), Some(PushId(77)));

@@ -373,11 +373,11 @@ impl Txn<'_> {
         });
     }
 
-    /// Writes the owed rows of young bundles, oldest first, for as long as `goes_on(self, next bundle, rows so far)`
-    /// returns `true`. Returns how many rows it wrote.
-    fn file_while(&mut self, goes_on: impl Fn(&Self, &Bundle, usize) -> bool) -> usize {
+    /// Writes the owed rows of young bundles, oldest first, for as long as
+    /// `should_file(self, next bundle, rows so far)` returns `true`. Returns how many rows it wrote.
+    fn file_while(&mut self, should_file: impl Fn(&Self, &Bundle, usize) -> bool) -> usize {
         let (before, mut rows) = (self.bundles.filed_len, Vec::new());
-        while let Some(oldest) = self.oldest_young().filter(|oldest| goes_on(self, oldest, rows.len())) {
+        while let Some(oldest) = self.oldest_young().filter(|oldest| should_file(self, oldest, rows.len())) {
             rows.extend(oldest.pending());
             self.bundles.filed_len += 1;
             self.bundles.filed = oldest.last();
