@@ -7,7 +7,7 @@ pub(super) const GIVEN_MAX: u16 = 16;
 /// A topic up to this length gets no alias, because the property would be at least as long.
 const TOPIC_LEN_SHORT: usize = 3;
 
-/// The aliases of both directions, allocated on first use.
+/// The aliases of both directions. A session allocates this only when it first uses an alias.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Aliases {
     /// The topics of the terminal's aliases, indexed by alias minus 1.
@@ -58,7 +58,6 @@ fn find_among(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Option<Al
     }
 }
 
-/// Records that `topic` was sent with `alias`.
 #[inline]
 pub(super) fn give(aliases: &mut Option<Box<Aliases>>, alias: Option<Alias>, topic: &str) {
     if alias.is_some_and(|alias| !alias.known) {

@@ -1,17 +1,20 @@
 //! Splits a message into one copy for each Subscription Identifier ([MQTT-3.3.4-5]), and gives the copies packet ids.
 //!
-//! All copies enter the window together, even beyond its size. They are written as far as the Receive Maximum allows.
+//! All copies of a message enter the in-flight window together, even if they overfill it. They are written
+//! only as the terminal's Receive Maximum allows.
 //!
-//! The exchanges of all QoS 2 copies begin in one commit, and a copy gets its PUBREL only when all earlier copies are
-//! acknowledged. So one exchange stays open until the push has its receipt. Each exchange is recorded and resumed with
-//! its Subscription Identifier. QoS 1 copies have no such record after a lost edge, so all of them are resent if the
-//! first QoS 2 exchange is still open.
+//! In a persistent session, one commit records the start of the exchanges of all QoS 2 copies, each with its
+//! Subscription Identifier. A copy gets its PUBREL only when all earlier copies are acknowledged, so at least
+//! one exchange stays open until the push has its receipt. QoS 1 copies are not recorded. After the loss of
+//! an edge, they are all resent if the exchange of the first QoS 2 copy is still open.
 //!
-//! If a resumed session has an open exchange but none for the last copy, copies were abandoned, and the push counts as
-//! sent instead of delivered. When the terminal refuses a copy, [`Step::MarkIncomplete`] removes the mark of the last
-//! copy from its exchange, which has the same effect.
+//! The record also says which exchange belongs to the last copy. If a resumed session finds open exchanges
+//! for a push but none for its last copy, an earlier connection has abandoned a copy. The push then counts as
+//! sent instead of delivered. When the terminal refuses a copy, [`Step::MarkIncomplete`] records that no
+//! exchange belongs to the last copy, which leads to the same status.
 //!
-//! Below level 9 the identifiers are not recorded, and a resumed session gives the open exchanges to the last copies.
+//! Below cluster level 9, exchanges are recorded without their identifiers. A resumed session with n open
+//! exchanges then assumes that they belong to the last n copies.
 
 use std::cmp::Reverse;
 
@@ -27,10 +30,11 @@ use super::{
     in_flight::{InFlight, Phase, Progress, PushCopy, Window},
 };
 
-/// The most copies of a message, which bounds the window. With more identifiers, one PUBLISH carries them all.
+/// The maximum number of copies of a message, which bounds how far they overfill the window. If more
+/// identifiers match, the message is not split, and one PUBLISH carries them all.
 const COPIES_MAX: usize = 64;
 
-/// The options of one copy, merged from the subscriptions with one identifier, or from those without any.
+/// The options of one copy. They are merged from all matching subscriptions that have this `identifier`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) identifier: Option<u32>,
@@ -38,8 +42,8 @@ pub(super) struct Wanted {
     pub(super) retain: bool,
 }
 
-/// Returns the copies of a queued message in the order of writing, or none if the message is not split. Splitting
-/// requires `least` or more matching subscriptions.
+/// Returns the copies of a queued message in the order of writing. The result is empty if the message is not
+/// to be split, for example because fewer than `least` subscriptions match it.
 pub(super) fn wanted<M: MessageHandle>(
     subscriptions: &Subscriptions,
     no: Option<TerminalNo>,
@@ -75,18 +79,21 @@ pub(super) fn wanted<M: MessageHandle>(
     if all.len() > COPIES_MAX {
         return Vec::new();
     }
-    // Higher identifiers sort first. Clients assign them in ascending order, so a new subscription does not change
-    // which copies are the last.
+    // Within a QoS, higher identifiers sort first. Clients assign identifiers in ascending order, so a new
+    // subscription does not change which copies are last. `claim` matches resumed exchanges to the last
+    // copies.
     all.sort_unstable_by_key(|it| (it.qos, Reverse(it.identifier)));
-    // The subscription that gave the push its QoS may be gone, and the push still needs an acknowledgement.
+    // The last copy gets the push's QoS even if the subscription that granted it is gone, because the push
+    // still needs an acknowledgement.
     if let Some(last) = all.last_mut() {
         last.qos = waiting.qos;
     }
     all
 }
 
-/// Like [`wanted`] for a resumed push: returns a copy for each open QoS 2 exchange in `begun`, preceded by the QoS 1
-/// copies to resend. Returns `None` unless there are such exchanges and all have recorded identifiers.
+/// Like [`wanted`], for a resumed push. Returns the QoS 1 copies to resend, followed by one copy for each
+/// open QoS 2 exchange in `begun`. Returns `None` if there is no such exchange, or if one was recorded
+/// without its identifier.
 pub(super) fn recorded<M: MessageHandle>(
     subscriptions: &Subscriptions,
     no: Option<TerminalNo>,
@@ -115,8 +122,9 @@ pub(super) fn recorded<M: MessageHandle>(
     for copy in &mut open {
         copy.retain = all.iter().any(|it| it.identifier == copy.identifier && it.retain);
     }
-    // QoS 1 copies are resent only while the first exchange is open. Once it has ended they are acknowledged, and an
-    // identifier without an open exchange may already have had its copy with QoS 2.
+    // QoS 1 copies are resent only while the exchange of the first QoS 2 copy is open. That exchange advances
+    // only after all QoS 1 copies are acknowledged. From then on, an identifier without an open exchange may
+    // already have received its copy with QoS 2, and must not get another.
     all.retain(|it| {
         is_first_open
             && it.qos == Qos::AtLeastOnce
@@ -170,8 +178,9 @@ pub(super) fn begin<M>(
     window.put_copies(&copies);
 }
 
-/// Returns the window's entries for the copies that are still to be written. The last copies take over the push's open
-/// exchanges, which are removed from `begun`. Exchanges for which no copy is left remain in `begun`.
+/// Returns window entries for the copies that are still to be written. `begun` holds the push's open
+/// exchanges. The last copies reuse their packet ids, and each exchange that is reused is removed from
+/// `begun`.
 pub(super) fn claim<M>(
     window: &mut Window,
     waiting: &Waiting<M>,
@@ -191,12 +200,13 @@ pub(super) fn claim<M>(
         let exchange = begun.pop_if(|entry| entry.qos == Qos::ExactlyOnce);
         let (qos, exchange) = match copy.qos {
             _ if exchange.is_some() => (Qos::ExactlyOnce, exchange),
-            // A resumed QoS 2 copy without an open exchange has been received. This does not hold for a retained
-            // message, which the earlier connection did not split.
+            // A resumed QoS 2 copy without an open exchange has already reached the terminal. A retained
+            // message is the exception: the earlier connection did not split it, so it had only one exchange.
             Qos::ExactlyOnce if resumed && !push.is_retained() => continue,
             // The terminal may have received this QoS 0 copy already, so it is not repeated.
             Qos::AtMostOnce if waiting.queued.dup && waiting.qos != Qos::AtMostOnce => continue,
-            // The copy gets QoS 1, because a further QoS 2 exchange would not begin in the same commit as the others.
+            // The push's exchanges have already begun. A new QoS 2 exchange could not be recorded in the same
+            // commit as those, so this copy gets QoS 1.
             Qos::AtLeastOnce | Qos::ExactlyOnce if waiting.packet_id.is_some() => {
                 (Qos::AtLeastOnce, begun.pop())
             }

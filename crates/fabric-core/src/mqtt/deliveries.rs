@@ -12,22 +12,25 @@
 //!                                                Paused
 //! ```
 //!
-//! In `Live`, the queue takes pushes as they are dispatched. In the other states it skips them, and later pulls from
-//! the leader what the terminal is owed after `after`. The leader learns from the resume what a paused terminal lacks,
-//! and sends it. The queue is bounded by [`QUEUED_PER_TERMINAL_MAX`] (I10): a push that does not fit makes a live
-//! terminal fall behind, and a pull never requests more than fits. Pushes for shares have a bound of their own.
+//! In `Live`, the queue takes pushes as they are dispatched. In the other states it ignores them, and the
+//! session later pulls the owed pushes that follow the last queued one. A `Paused` terminal need not pull:
+//! the edge's resume tells the leader its last queued push, and the leader sends the later ones.
 //!
-//! An urgent push is queued behind other urgent pushes and deliveries that have begun, and before the remaining
-//! ordinary pushes. A full queue takes [`URGENT_BEYOND_MAX`] more urgent pushes. Every urgent push arrives when it is
-//! dispatched, even while the terminal still pulls ordinary ones. It is queued only if all earlier urgent pushes were,
-//! which is why pulled pages list urgent pushes first.
+//! The queue is bounded by [`QUEUED_PER_TERMINAL_MAX`] (I10). A push that does not fit moves a live terminal
+//! to `Behind`, and a pull never requests more than fits. Pushes for shares have a separate bound.
+//!
+//! An urgent push is queued behind other urgent pushes and behind deliveries that have a packet id, but
+//! before the remaining ordinary pushes. A full queue takes [`URGENT_BEYOND_MAX`] more urgent pushes. The
+//! leader sends an urgent push when it is dispatched, even while the terminal still pulls ordinary ones. The
+//! queue takes it only if no earlier urgent push is missing. To reach that point early, pulled pages list
+//! urgent pushes first.
 //!
 //! While a QoS 0 message waits for a SUBACK, for retained messages or for room, later QoS 0 messages queue behind it
 //! and behind pushes.
 //!
-//! A push keeps a fetched [large message](cluster_proto::Message::is_large) only at the front of the queue. Further
-//! back it is *postponed*, and fetched again in its turn, so that a backlog of such messages does not fill the edge's
-//! memory.
+//! A fetched [large message](cluster_proto::Message::is_large) is kept only if its push is at the front of
+//! the queue. Otherwise the push is *postponed*: its payload is discarded, and fetched again when the push
+//! reaches the front. This keeps a backlog of large messages from filling the edge's memory.
 
 mod retained;
 
@@ -45,11 +48,11 @@ use super::{action::Queued, held::Matching, in_flight::Window, lazy_deque::LazyD
 /// How the session learns of pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feed {
-    /// The terminal has no number yet, or there is no leader and the terminal may lack pushes.
+    /// The session neither queues nor pulls pushes. Either the terminal has no number yet, or the link was
+    /// lost while the terminal was not live.
     Off,
     /// The terminal is owed more than is queued. A pull follows when the queue has room.
     Behind,
-    /// A pull is in progress.
     Pulling,
     /// Pushes are queued as they are dispatched.
     Live,
@@ -57,19 +60,18 @@ pub(super) enum Feed {
     Paused,
 }
 
-/// An entry of the delivery queue.
 #[derive(Clone, Debug)]
 pub(super) struct Waiting<M> {
     pub(super) queued: Queued<M>,
     /// The effective QoS, which is known once the message has arrived.
     pub(super) qos: Qos,
-    /// Set if the delivery is already in the window, for example because it is resumed or must be recorded first.
+    /// Set if the delivery is already in the window: it is resumed, it is split into copies, or its QoS 2
+    /// exchange was begun ahead of its turn.
     pub(super) packet_id: Option<u16>,
     pub(super) origin: Origin,
     pub(super) metadata: Metadata,
 }
 
-/// Whether a queued push waits for its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Metadata {
     /// The message has its metadata, or needs none.
@@ -77,11 +79,10 @@ pub(super) enum Metadata {
     /// The metadata is requested once the message has arrived.
     Missing,
     Requested,
-    /// The message is a template that needs no more metadata, and its values are requested.
+    /// The message is a template, and the terminal's values for it have been requested. It lacks no metadata.
     AwaitsValues,
 }
 
-/// The source of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     /// A dispatched or pulled push, for the terminal or for a share.
@@ -90,8 +91,9 @@ pub(super) enum Origin {
     Resumed,
     /// A retained message, with the identifier of its subscription.
     Retained(Option<u32>),
-    /// A retained message that is queued behind a live value of its topic. Unlike `Retained`, it does not delay the
-    /// request for the next page of retained messages. Holds the identifier of its subscription, or 0.
+    /// A retained message that must stay behind another message of its topic, which in turn waits for a later
+    /// page of retained messages. Unlike `Retained`, it does not delay the request for the next page. Holds
+    /// the Subscription Identifier, or 0 for none.
     Trailing(u32),
     /// A message without status that must not overtake the entries before it.
     Untracked {
@@ -104,18 +106,17 @@ pub(super) enum Origin {
 }
 
 impl<M> Waiting<M> {
-    /// Returns whether the message has arrived.
-    pub(super) fn is_here(&self) -> bool {
+    pub(super) fn has_message(&self) -> bool {
         self.queued.message.is_some()
     }
 
-    /// Returns whether this is a message without status that waits for the response to a SUBSCRIBE. Such a message
-    /// stores the counter of its `Order::position` in its id; for other messages without status that counter is 0.
+    /// Returns whether this is a message without status that waits for the response to a SUBSCRIBE (see
+    /// `session::early`). To keep entries small, such a message stores the counter of its `Order::position`
+    /// in its otherwise unused id. For other messages without status, that counter is 0.
     pub(super) fn is_early(&self) -> bool {
         matches!(self.origin, Origin::Untracked { .. }) && self.queued.head.id().counter() != 0
     }
 
-    /// Marks the message as not waiting for any SUBSCRIBE.
     pub(super) fn end_early(&mut self) {
         self.queued.head = PushHead::new(PushId::retained(0), self.queued.head.expires_at_ms());
     }
@@ -146,11 +147,9 @@ impl<M> Waiting<M> {
     }
 }
 
-/// Entries that may be queued only after a push that is yet to be pulled, each with the id of that push. Few sessions
-/// have any, so an idle one holds only a pointer.
+/// Entries that must follow a push which has not been pulled yet, each with the id of that push.
 type Following<M> = VecDeque<(PushId, Waiting<M>)>;
 
-/// The delivery queue, in-flight window and feed of one connection.
 #[derive(Clone, Debug)]
 pub(super) struct Deliveries<M> {
     pub(super) feed: Feed,
@@ -160,9 +159,10 @@ pub(super) struct Deliveries<M> {
     urgent_live: bool,
     pub(super) queue: LazyDeque<Waiting<M>>,
     pub(super) window: Window,
-    /// The pushes beyond `after` that this connection already has, and skips if they arrive again. A page may repeat
-    /// even an acknowledged push until its receipt is committed. These are the resumed pushes, bounded by the previous
-    /// connection's window, or after [`Self::rewind`] the pushes that were then in the queue or the window.
+    /// The pushes after `after` that this connection already has, and skips if a page brings them again. A
+    /// page may repeat even an acknowledged push until its receipt is committed. The list holds the pushes
+    /// that were resumed from the previous connection. [`Self::rewind`] replaces it with the pushes in the
+    /// queue and the window.
     resumed: LazyDeque<PushId>,
     /// The queued pushes whose large messages must be fetched again. Each keeps its message without payload and
     /// properties, so that retained messages can be ordered against it.
@@ -174,29 +174,31 @@ pub(super) struct Deliveries<M> {
     /// The number of queued `Origin::Retained` messages, bounded by the size of a page. Retained messages with another
     /// origin are not counted.
     retained: u16,
-    /// The retained messages and messages without status that follow a push which is yet to be pulled, sorted by that
-    /// push.
+    /// The retained messages and messages without status that must follow a push which has not been pulled
+    /// yet, sorted by that push. Boxed, because few sessions have any.
     following: Option<Box<Following<M>>>,
     /// The bytes of [`Origin::Untracked`] messages in `queue` and `following`.
     untracked_len: u32,
-    /// A lower bound on the pushes that the untracked messages follow.
+    /// A lower bound on the `Order::after` of the waiting messages without status.
     untracked_after: PushId,
-    /// Whether a waiting message without status has no `Order` relative to pushes. Its publisher's next message would
-    /// not be checked by [`Self::holds_back`], and must be queued so that it does not overtake this one.
+    /// Whether a waiting message without status has no `Order`. The next message of its publisher has none
+    /// either, and callers ask [`Self::holds_back`] only about messages that have one. While this is set,
+    /// every message without status is queued, so that none overtakes the waiting one.
     has_unordered_untracked: bool,
     /// Whether a queued QoS 2 delivery may still need a packet id.
     pub(super) unbegun: bool,
 }
 
-/// A QoS 2 delivery that was begun in time may be written this long after its expiry. Otherwise a terminal whose
-/// backlog is as old as its time to live would get nothing, because each push would expire while its beginning is
-/// committed.
+/// How long after its expiry a QoS 2 push may still be written, if its exchange began before the expiry. The
+/// start of an exchange is committed before the PUBLISH is written. Without this grace period, a terminal
+/// that reaches each push of its backlog just before the expiry would get nothing: each push would expire
+/// during that commit.
 const BEGUN_WITHIN_MS: u64 = 500;
 /// The queue length at which the next page is requested, so that it arrives before the queue is empty.
 const PULL_BELOW: usize = QUEUED_PER_TERMINAL_MAX / 2;
-/// The most queued pushes, including urgent ones.
 const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
-/// Replaces `PULL_BELOW` while urgent pushes may be missing, so that they do not wait for ordinary ones.
+/// Replaces `PULL_BELOW` while urgent pushes may be missing, so that the pull for them does not wait until
+/// half of the ordinary pushes are written.
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
 /// The most bytes of messages without status that wait behind pushes; one message may exceed this.
 const UNTRACKED_LEN_MAX: u32 = 1024 * 1024;
@@ -207,8 +209,8 @@ const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
 const BLOCK_LEN: usize = 32;
 const _: () = assert!(UNTRACKED_LEN_MAX as usize / BLOCK_LEN <= u16::MAX as usize);
 
-/// Converts the size of a message without status to units of `BLOCK_LEN`. The size is capped, so that one large message
-/// can use up `UNTRACKED_LEN_MAX` but not `RETAINED_BEYOND_MAX` as well.
+/// Converts the size of a message without status to units of `BLOCK_LEN`. The size is capped at
+/// `UNTRACKED_LEN_MAX`, so that one large message does not also use up `RETAINED_BEYOND_MAX`.
 pub(super) fn blocks_of(size: usize) -> u16 {
     size.min(UNTRACKED_LEN_MAX as usize).div_ceil(BLOCK_LEN) as u16
 }
@@ -282,13 +284,13 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Stops live delivery, because the link to the leader is lost.
     pub(super) fn link_lost(&mut self) {
         self.feed = if matches!(self.feed, Feed::Live | Feed::Paused) { Feed::Paused } else { Feed::Off };
         self.urgent_live = false;
     }
 
-    /// Like [`Self::link_lost`] for a terminal that is known to lack pushes, and so does not count as paused.
+    /// Like [`Self::link_lost`], for a terminal that has missed pushes. It pulls after the edge's resume,
+    /// even if it was live.
     pub(super) fn switch_off(&mut self) {
         self.feed = Feed::Off;
         self.urgent_live = false;
@@ -304,16 +306,15 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Marks the terminal as owed pushes, which it has to pull.
     pub(super) fn fall_behind(&mut self) {
         self.feed = Feed::Behind;
         self.urgent_live = false;
     }
 
-    /// Makes the next pull start at the first ordinary push. Returns whether that pull could find pushes that have left
-    /// the queue and the window.
+    /// Makes the next pull start at the first ordinary push. Returns whether this connection has queued
+    /// ordinary pushes before, so that the pull could return pushes that it has already delivered.
     pub(super) fn rewind(&mut self) -> bool {
-        // After a resume, urgent pushes may be missing too.
+        // This also stops live urgent pushes, because some may be missing after the edge's resume.
         self.fall_behind();
         if std::mem::take(&mut self.after.ordinary) == PushId(0) {
             return false;
@@ -373,7 +374,8 @@ impl<M> Deliveries<M> {
             return true;
         }
         if let Some(entry) = self.window.find(push, share) {
-            // An exchange that the leader has ended with PUBREL gets no receipt.
+            // The push is already in the window. If its exchange has reached PUBREL, it will produce no
+            // further receipt, so the leader must get the push back.
             return entry.is_open();
         }
         if self.feed != Feed::Live || usize::from(self.shared) >= SHARED_WINDOW_MAX {
@@ -383,9 +385,11 @@ impl<M> Deliveries<M> {
         true
     }
 
-    /// Queues a pulled page; `live` marks the last one. A pull may get two responses (if it was sent before and after a
-    /// link was lost), and after a resume the leader may make a live terminal pull. The leader goes by its latest
-    /// response, so a page that is not the last makes a live terminal fall behind again.
+    /// Queues a pulled page. `live` means that it is the last page.
+    ///
+    /// A page may arrive although the terminal is live: a pull that is repeated on a new link may get two
+    /// responses, and the leader may send a page to make a terminal pull. If such a page is not the last, the
+    /// leader no longer treats the terminal as live, so the terminal falls behind here too.
     pub(super) fn page(&mut self, pushes: impl IntoIterator<Item = Waiting<M>>, live: bool) {
         if self.feed == Feed::Live && !live {
             self.feed = Feed::Pulling;
@@ -417,7 +421,9 @@ impl<M> Deliveries<M> {
         self.release(if live { PushId(u64::MAX) } else { self.after.ordinary });
     }
 
-    /// Returns whether a message without status that follows the push `after` would overtake something if written now.
+    /// Returns whether a message without status has to be queued, because writing it now would overtake a
+    /// retained message, an earlier message without status, or a push up to `after`. `can_be_owed` means that
+    /// the terminal has a number, without which it has no pushes to pull.
     pub(super) fn holds_back(&self, after: PushId, can_be_owed: bool) -> bool {
         let is_ahead = |waiting: &Waiting<M>| {
             let id = waiting.queued.head.id();
@@ -459,7 +465,7 @@ impl<M> Deliveries<M> {
     /// Like [`Self::put_untracked`], but before the queued pushes that the message does not follow, as if it had been
     /// written at once.
     pub(super) fn put_untracked_ahead(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
-        // Messages without status have the ids of retained ones.
+        // `is_retained` is also true for the id of a message without status.
         let is_ahead =
             |it: &Waiting<M>| it.queued.head.id().is_retained() || it.queued.head.id() <= order.after;
         let at = self.queue.iter().rposition(is_ahead).map_or(0, |last| last + 1);
@@ -482,9 +488,9 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Calls `keep` on each message that waits for the response to a SUBSCRIBE. `keep` may change the message, and
-    /// returns `None` to remove it, or else the push that the message follows. A terminal that has just got its number
-    /// may have to pull that push first.
+    /// Calls `keep` on each message that waits for the response to a SUBSCRIBE. `keep` may change the
+    /// message. It returns `None` to remove the message, or else the id of the last push that the message
+    /// must follow. If that push may still have to be pulled, the message moves to `following`.
     pub(super) fn retain_early(
         &mut self,
         can_be_owed: bool,
@@ -523,8 +529,7 @@ impl<M> Deliveries<M> {
     fn release(&mut self, push: PushId) {
         let Some(following) = &mut self.following else { return };
         let due = following.partition_point(|(after, _)| *after <= push);
-        // The search for QoS 2 deliveries without a packet id sees only the queue, so it must run again for these
-        // entries.
+        // `Live::begin_ahead` looks only at the queue, so it has not seen these entries yet.
         self.unbegun |= due > 0;
         self.queue.to_mut().extend(following.drain(..due).map(|(_, waiting)| waiting));
         if following.is_empty() {
@@ -532,7 +537,6 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Returns the number of waiting `Origin::Untracked` messages.
     pub(super) fn untracked_count(&self) -> usize {
         let following = self.following.iter().flat_map(|all| all.iter().map(|(_, waiting)| waiting));
         self.queue
@@ -548,7 +552,8 @@ impl<M> Deliveries<M> {
             self.release(PushId(waiting.queued.head.id().0.saturating_sub(1)));
             return self.enqueue(waiting);
         }
-        // Begun deliveries hold slots in the window. Ahead of them, an urgent push could wait for a slot forever.
+        // Begun deliveries occupy the window. An urgent push in front of them could wait forever for room in
+        // the window, and they would wait behind it.
         let keeps_its_place = |queued: &Waiting<M>| queued.queued.head.is_urgent() || queued.is_begun();
         let at = self.queue.iter().rposition(keeps_its_place).map_or(0, |last| last + 1);
         self.note(&waiting);
@@ -603,12 +608,10 @@ impl<M> Deliveries<M> {
         Some(room.min(OWED_PER_PULL_MAX) as u16)
     }
 
-    /// Returns whether no `Origin::Retained` message is waiting.
     pub(super) fn has_no_retained(&self) -> bool {
         self.retained == 0
     }
 
-    /// Removes a push from the queue.
     pub(super) fn unqueue(&mut self, push: PushId, share: Option<TerminalNo>) -> Option<Waiting<M>> {
         let at = self.queue.iter().position(|waiting| waiting.is(push, share))?;
         let waiting = self.queue.remove(at)?;
@@ -616,12 +619,12 @@ impl<M> Deliveries<M> {
         Some(waiting)
     }
 
-    /// Returns the first entry that waits for the message of `push`.
     pub(super) fn waiting_for(&mut self, push: PushId) -> Option<&mut Waiting<M>> {
-        self.queue.iter_mut().find(|waiting| waiting.queued.head.id() == push && !waiting.is_here())
+        self.queue.iter_mut().find(|waiting| waiting.queued.head.id() == push && !waiting.has_message())
     }
 
-    /// Postpones `push`, whose large message has arrived, unless it is next. Returns whether to discard the message.
+    /// Handles the arrival of a large message for `push`. Unless the push is at the front of the queue, marks
+    /// it to be fetched again there and returns `true`. The caller then discards the message.
     #[cold]
     pub(super) fn postpone(&mut self, push: PushId, message: &Message) -> bool {
         if self.queue.front().is_none_or(|next| next.queued.head.id() == push) {
@@ -641,7 +644,7 @@ impl<M> Deliveries<M> {
     /// Returns a postponed push once it has reached the front of the queue.
     #[inline]
     pub(super) fn next_fetch(&mut self) -> Option<PushId> {
-        let push = self.queue.front().filter(|next| !next.is_here())?.queued.head.id();
+        let push = self.queue.front().filter(|next| !next.has_message())?.queued.head.id();
         let at = self.postponed.iter().position(|(postponed, _)| *postponed == push)?;
         self.postponed.remove(at).map(|(push, _)| push)
     }

@@ -11,12 +11,11 @@ use crate::subscriptions::{Filter, FilterTree, filter};
 /// The most subscriptions that are searched linearly. A session with more has an index.
 pub(super) const SEARCHED_MAX: usize = 32;
 
-/// A subscription that is in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ActiveSubscription {
     /// The filter as subscribed, including the `$share/NAME/` of a shared subscription.
     pub(super) filter: Box<str>,
-    /// The offset of the plain filter in `filter`.
+    /// The offset in `filter` at which the topic filter begins: the length of `$share/NAME/`, or 0.
     plain_at: u16,
     pub(super) qos: Qos,
     pub(super) options: SubscriptionOptions,
@@ -36,7 +35,6 @@ impl ActiveSubscription {
         Self { filter, plain_at: plain_at as u16, qos, options, best_effort, share: None }
     }
 
-    /// Returns this subscription as a replicated one.
     pub(super) fn replicated(self) -> Self {
         Self { best_effort: false, ..self }
     }
@@ -45,7 +43,6 @@ impl ActiveSubscription {
         self.plain_at > 0
     }
 
-    /// Returns the filter without any `$share/NAME/` prefix.
     pub(super) fn plain(&self) -> &str {
         &self.filter[usize::from(self.plain_at)..]
     }
@@ -67,7 +64,7 @@ impl ActiveSubscription {
 /// The subscriptions that receive a message without status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Matching {
-    /// All plain subscriptions, for a QoS 0 message.
+    /// All subscriptions that are not shared, for a QoS 0 message.
     Any,
     /// Best-effort subscriptions, for a topic push whose audience does not include the terminal.
     BestEffort,
@@ -87,16 +84,16 @@ pub(super) struct View {
     pub(super) retain: bool,
 }
 
-/// All subscriptions of a session.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriptions {
     held: Vec<ActiveSubscription>,
-    /// Whether deliveries must examine each subscription: some have options, or best-effort and replicated ones mix.
+    /// Whether a delivery has to examine each matching subscription. That is needed if a subscription has No
+    /// Local, Retain As Published or an identifier, or if the session has both best-effort and replicated
+    /// subscriptions.
     look_at_each: bool,
     index: Option<Box<Index>>,
 }
 
-/// The index that spares a session with many subscriptions a linear search.
 #[derive(Clone, Debug, Default)]
 struct Index {
     /// The indices into `Subscriptions::held`, keyed by the filter as subscribed. Shared subscriptions keep their
@@ -185,8 +182,9 @@ impl Subscriptions {
         let old = self.take(&filter);
         self.add(ActiveSubscription { share: old.as_ref().and_then(|old| old.share), ..held });
         let replaced = old.map(|old| old.best_effort);
-        self.look();
-        // A push for a share names its member, so the caller's index needs no shared subscriptions.
+        self.update_look_at_each();
+        // The leader chooses the member that gets a share's message, so the caller's index needs no shared
+        // subscriptions.
         if !shared && replaced != Some(best_effort) {
             // Adding before removing leaves no moment without a subscription ([MQTT-3.8.4-3]).
             out.push(Action::Subscribed { filter: filter.clone(), best_effort });
@@ -199,7 +197,7 @@ impl Subscriptions {
 
     pub(super) fn remove<M>(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
         let Some(held) = self.take(filter) else { return };
-        self.look();
+        self.update_look_at_each();
         if !held.is_shared() {
             out.push(Action::Unsubscribed { filter: held.filter, best_effort: held.best_effort });
         }
@@ -211,7 +209,7 @@ impl Subscriptions {
         }
     }
 
-    fn look(&mut self) {
+    fn update_look_at_each(&mut self) {
         let kinds = self.index.as_ref().map_or_else(|| Kinds::of(&self.held), |index| index.kinds);
         self.look_at_each = (kinds.best_effort > 0 && kinds.replicated > 0) || kinds.special > 0;
     }
@@ -240,7 +238,8 @@ impl Subscriptions {
         matching.map(|held| held.qos).max().unwrap_or_default().max(Qos::AtLeastOnce)
     }
 
-    /// Returns the view of a push. An identity push comes from no subscription, so it gets the default.
+    /// Returns the Subscription Identifiers and RETAIN flag for a push. An identity push comes from no
+    /// subscription, so it has neither.
     #[inline(always)]
     pub(super) fn view_of_push(
         &mut self,
@@ -254,7 +253,6 @@ impl Subscriptions {
         self.view_of_each(message, no, shared)
     }
 
-    /// The part of [`Self::view_of_push`] that looks at each subscription.
     fn view_of_each(&mut self, message: &Message, no: Option<TerminalNo>, shared: Option<Shared>) -> View {
         match shared {
             Some(shared) => self.member(&message.topic, shared).map(|held| view(message, [held])),
@@ -272,7 +270,8 @@ impl Subscriptions {
         own: bool,
         matching: Matching,
     ) -> Option<View> {
-        // A fan-out calls this once per subscriber and message, so the usual case must stay in registers.
+        // This runs once per subscriber and message, so the usual case is inlined and examines no
+        // subscription.
         let is_plain = !self.look_at_each && matches!(matching, Matching::Any | Matching::BestEffort);
         Some(match is_plain {
             true => View::default(),
@@ -333,9 +332,10 @@ impl Subscriptions {
             .filter(move |held| !own || !held.options.no_local)
     }
 
-    /// Returns the shared subscription through which a share's push arrived. Deliveries name a share only by number.
-    /// The session learns the number when exactly one shared subscription without a number matches the topic, and
-    /// otherwise guesses by the granted QoS.
+    /// Returns the shared subscription through which a share's push arrived. A delivery identifies its share
+    /// only by number, and the session is not told which subscription has which number. If exactly one shared
+    /// subscription with an unknown number matches the topic, the session stores the number there. If several
+    /// match, it guesses by the granted QoS.
     fn member(&mut self, topic: &str, shared: Shared) -> Option<&ActiveSubscription> {
         let candidates = |held: &ActiveSubscription| held.is_shared() && held.matches(topic);
         let known = self.held.iter().position(|held| held.share == Some(shared.share) && candidates(held));
@@ -343,7 +343,8 @@ impl Subscriptions {
             return self.held.get(place);
         }
         if !self.held.iter().any(|held| candidates(held) && held.share.is_none()) {
-            // No matching subscription is left for this share, so a learned number is outdated. Learn them all again.
+            // Every matching subscription has the number of another share, so a stored number is wrong.
+            // Forget them all.
             self.held.iter_mut().for_each(|held| held.share = None);
         }
         let mut places = (0..self.held.len())
@@ -360,7 +361,6 @@ impl Subscriptions {
     }
 }
 
-/// Returns whether the terminal `no` published the message.
 pub(super) fn is_own(message: &Message, no: Option<TerminalNo>) -> bool {
     no.is_some() && message.publisher == no
 }
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_told_apart_once_a_topic_of_one_alone_was_delivered() {
+    fn a_share_number_is_learned_from_a_topic_that_matches_only_one_subscription() {
         use Qos::AtLeastOnce;
         let mut subscriptions =
             holding(&[("$share/x/a/#", AtLeastOnce, 1), ("$share/y/a/+", AtLeastOnce, 2)]);

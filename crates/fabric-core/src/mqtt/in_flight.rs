@@ -6,7 +6,8 @@
 //!  QoS 2, recorded:  Begin ──recorded──► Ready ──PUBLISH──► Sent ──PUBREC──► Receive ──recorded──► PubRelSent …
 //! ```
 //!
-//! A resumed session continues from `Ready`, which resends PUBLISH, or from `PubRelSent`, which resends PUBREL.
+//! *Recorded* means committed to the log, which only persistent sessions do. A resumed session continues from
+//! `Ready`, which resends PUBLISH, or from `PubRelSent`, which resends PUBREL.
 
 use std::collections::VecDeque;
 
@@ -14,18 +15,15 @@ use cluster_proto::{PushId, Qos, TerminalNo, link::CopyPlace};
 
 use super::{action::RequestNo, lazy_deque::LazyDeque};
 
-/// The stage of a delivery's exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     /// The start of the QoS 2 exchange is being committed. PUBLISH may be written after that.
     Begin(RequestNo),
     /// PUBLISH may be written when its turn comes.
     Ready,
-    /// PUBLISH was written.
     Sent,
     /// PUBREC has arrived and is being committed. PUBREL is written after that.
     Receive(RequestNo),
-    /// PUBREL was written.
     PubRelSent,
 }
 
@@ -35,13 +33,13 @@ pub(super) struct InFlight {
     pub(super) packet_id: u16,
     /// The id of the push or retained message.
     pub(super) push: PushId,
-    /// The share that the push is for.
     pub(super) share: Option<TerminalNo>,
     pub(super) qos: Qos,
     pub(super) phase: Phase,
     /// Whether an earlier connection wrote the PUBLISH or, with QoS 2, may have written it.
     pub(super) resumed: bool,
-    /// When the leader first withdrew the push, in seconds of the edge's clock. A receipt is then required.
+    /// When the leader first asked to withdraw the push, in seconds of the edge's clock. From then on, the
+    /// leader waits for a receipt even if the terminal never acknowledges.
     pub(super) withdrawn_at_s: Option<u32>,
     /// Set if the push is split into [`super::copies`]. A QoS 0 copy has an entry too, until it is written.
     pub(super) copy: Option<PushCopy>,
@@ -54,10 +52,10 @@ pub(super) struct PushCopy {
     pub(super) retain: bool,
     /// Whether the push is known to have no other copy.
     pub(super) is_only: bool,
-    /// Whether the terminal accepted this copy; kept while an earlier copy is unacknowledged.
+    /// The terminal's response to this copy, once it has arrived: `true` for success. It is acted on only
+    /// when all earlier copies are acknowledged.
     pub(super) accepted: Option<bool>,
-    /// The state of all copies of the push together. Once this connection has split the push, it is equal in every
-    /// copy.
+    /// Equal in every copy of the push, once this connection has split it.
     pub(super) progress: Progress,
 }
 
@@ -66,15 +64,17 @@ pub(super) struct PushCopy {
 pub(super) enum Progress {
     /// No copy was written.
     Unwritten,
-    /// An earlier connection began the exchanges, and their identifiers are not determined yet.
+    /// An earlier connection began the exchanges without recording their Subscription Identifiers. This
+    /// connection has not assigned any yet.
     Resumed,
-    /// Like `Resumed`, but the identifier of this copy was recorded.
+    /// An earlier connection began this exchange, and recorded its Subscription Identifier and its place
+    /// among the copies.
     Recorded { place: CopyPlace },
     /// The terminal may have received a copy.
     Written,
     /// The terminal has refused a copy on this or an earlier connection, or an earlier connection has abandoned a copy.
     Incomplete,
-    /// Acknowledgements no longer change the status.
+    /// The push has been reported as sent or was abandoned. Later acknowledgements produce no receipt.
     Settled,
 }
 
@@ -90,8 +90,9 @@ impl InFlight {
     }
 }
 
-/// The deliveries that have a packet id, which is unique among them. New deliveries are limited to `window`. Resumed
-/// deliveries and the copies of a push may exceed that, but are written only as far as `window` allows.
+/// The deliveries that have a packet id. A new delivery is added only while there are fewer than `window`.
+/// Resumed deliveries and the copies of a push may exceed that number, but at most `window` of them are
+/// written and unfinished at a time.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
     /// The deliveries, oldest first. Terminals acknowledge in this order ([MQTT-4.6.0-2]), so searches are short.
@@ -102,8 +103,9 @@ pub(super) struct Window {
     last_packet_id: u16,
     /// The number of ids after `last_packet_id` that are known to be free.
     free_ids: u16,
-    /// The requests that record the end of exchanges whose PUBLISH was never written, each with its push. Until their
-    /// commit the next connection would resume those exchanges, so no later push is written (I12).
+    /// The pending commits that end QoS 2 exchanges whose PUBLISH was never written, each with its push. No
+    /// later push is written until they are committed. If the edge were lost first, the next connection would
+    /// resume such an exchange, and deliver its push out of order (I12).
     pub(super) abandoning: LazyDeque<(RequestNo, PushId)>,
 }
 
@@ -125,7 +127,7 @@ impl Window {
         usize::from(self.window).saturating_sub(self.entries.len())
     }
 
-    /// Returns whether a push must wait for the end of an earlier one's exchange to be recorded.
+    /// Returns whether `push` must wait for a commit in [`Self::abandoning`].
     #[inline]
     pub(super) fn awaits_abandoned(&self, push: PushId) -> bool {
         !self.abandoning.is_empty()
@@ -137,7 +139,6 @@ impl Window {
         self.shared_window = window.max(self.window);
     }
 
-    /// Returns whether this delivery may be given a packet id.
     pub(super) fn has_room_for(&self, share: Option<TerminalNo>, qos: Qos) -> bool {
         let is_wide = share.is_some() && qos == Qos::AtLeastOnce;
         self.entries.len() < usize::from(if is_wide { self.shared_window } else { self.window })
@@ -212,7 +213,6 @@ impl Window {
         self.entries.iter_mut().find(|entry| entry.packet_id == packet_id)
     }
 
-    /// Returns whether the PUBLISH with this packet id may be written now.
     pub(super) fn may_write(&self, packet_id: u16) -> bool {
         let ready = self.get(packet_id).is_some_and(|entry| entry.phase == Phase::Ready);
         // Only resumed deliveries and copies can overfill the window.
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_over_is_written_as_far_as_the_window_goes() {
+    fn resumed_deliveries_are_written_only_as_the_window_allows() {
         let mut window = Window::new(1);
         for packet_id in [3, 9] {
             window.resume(InFlight {

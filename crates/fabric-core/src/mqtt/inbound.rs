@@ -9,17 +9,20 @@ use super::{action::RequestNo, reason::Reason};
 use crate::subscriptions::{Filter, filter};
 
 /// The inbound exchanges of one connection, which are acknowledged in order of arrival ([MQTT-4.6.0-2],
-/// [MQTT-4.6.0-3]). Reading stops while as many wait for their commit as the Receive Maximum allows, and packet ids
-/// bound the rest. A QoS 0 message that goes through the log waits here too, without packet id or acknowledgement.
+/// [MQTT-4.6.0-3]).
+///
+/// The session stops reading when the number of `entries` reaches the Receive Maximum. The exchanges that
+/// wait for PUBREL are bounded by the number of packet ids. A QoS 0 message that goes through the log has an
+/// entry too, but no packet id or acknowledgement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inbound {
     /// The packets that wait for their commit or their turn to be acknowledged.
     entries: VecDeque<Entry>,
     /// Allocated on demand, because most terminals never publish with QoS 2.
     exchanges: Option<Box<Exchanges>>,
-    /// How much of the edge's Receive Maximum the terminal has used, counted as in section 4.9: it starts at 0 on every
-    /// connection, and a finished exchange frees one even if an earlier connection began it. So the open exchanges are
-    /// at most the resumed ones plus the Receive Maximum.
+    /// How much of the edge's Receive Maximum the terminal has used, counted as in MQTT 5, section 4.9. The
+    /// count starts at 0 on every connection. Every finished exchange decrements it, even one that an earlier
+    /// connection began.
     used: u16,
     has_answered: bool,
     /// See [`Self::probe`].
@@ -58,7 +61,6 @@ pub(super) enum Seen {
     InUse,
 }
 
-/// An acknowledgement that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) packet_id: u16,
@@ -79,14 +81,15 @@ impl Inbound {
         self.used
     }
 
-    /// Returns the number of packets that wait for their commit or their turn.
     pub(super) fn waiting(&self) -> usize {
         self.entries.len()
     }
 
-    /// Pauses reading until the next acknowledgement, if this connection has had none yet. Call it for a resent message
-    /// of a terminal that learns of a refusal only by being disconnected. If that message were refused again, the
-    /// messages behind it would otherwise be accepted and resent on every reconnect.
+    /// Pauses reading until the next acknowledgement, unless this connection has already had one. Call it for
+    /// a resent PUBLISH before MQTT 5, where a refusal closes the connection.
+    ///
+    /// If the message is refused again, the terminal reconnects and resends the messages behind it too.
+    /// Without the pause, those would be published once more on every reconnect.
     pub(super) fn probe(&mut self) {
         self.is_probing = !self.has_answered;
     }
@@ -140,7 +143,8 @@ impl Inbound {
         self.used = self.used.saturating_add(u16::from(qos != Qos::AtMostOnce));
     }
 
-    /// Returns whether the filter `asked` matches a message that waits for its acknowledgement.
+    /// Returns whether the topic filter `asked` matches a published message that still waits for its
+    /// acknowledgement.
     pub(super) fn matches(&self, asked: &str) -> bool {
         if self.entries.is_empty() {
             return false;
@@ -187,7 +191,6 @@ impl Inbound {
         exchanges.is_some_and(|exchanges| exchanges.completing.iter().any(|(_, id)| *id == packet_id))
     }
 
-    /// Returns the packet id of the PUBREL that `request` has committed, if any.
     pub(super) fn pubrel_committed(&mut self, request: RequestNo) -> Option<u16> {
         let completing = &mut self.exchanges.as_mut()?.completing;
         let at = completing.iter().position(|(waits, _)| *waits == request)?;

@@ -2,7 +2,7 @@
 
 use cluster_proto::EdgeMs;
 
-/// The lowest transfer rate that keeps a connection alive.
+/// The lowest rate at which a partly transferred packet keeps its connection alive.
 const BYTES_PER_SECOND_MIN: u64 = 100;
 
 /// Returns the new time of a connection's last progress after `bytes` were transferred: `since_ms` plus the time that
@@ -28,7 +28,7 @@ impl KeepAlive {
         self.heard_ms = now_ms;
     }
 
-    /// Credits a partial transfer. Each byte counts for the time that it takes at [`BYTES_PER_SECOND_MIN`].
+    /// Extends the deadline for `bytes` of a partly transferred packet: see [`credit`].
     pub(super) fn progress(&mut self, now_ms: EdgeMs, bytes: usize) {
         self.heard_ms = credit(self.heard_ms, now_ms, bytes);
     }

@@ -23,7 +23,7 @@ impl<T> Deref for LazyDeque<T> {
 }
 
 impl<T> LazyDeque<T> {
-    /// Returns the queue for adding to it, which allocates.
+    /// Returns the queue for adding items, and allocates it if necessary.
     #[inline]
     pub(super) fn to_mut(&mut self) -> &mut VecDeque<T> {
         self.0.get_or_insert_default()
@@ -34,7 +34,7 @@ impl<T> LazyDeque<T> {
         self.0.as_mut().map(|all| all.iter_mut()).unwrap_or_default()
     }
 
-    /// Removes an item. With the last one, the memory is freed.
+    /// Removes an item, and frees the memory if it was the last.
     #[inline]
     pub(super) fn remove(&mut self, at: usize) -> Option<T> {
         let all = self.0.as_mut()?;

@@ -8,10 +8,12 @@ use cluster_proto::{
 use super::rules::{self, Subject};
 use crate::subscriptions::filter;
 
-/// The topics that a terminal may publish and subscribe to. Its credential decides, or else the rules do.
+/// The topics that a terminal may publish and subscribe to. If its credential lists filters for an action,
+/// those decide. Otherwise the ACL rules do.
 ///
-/// Filters are expanded once, with `{terminal}` replaced by the terminal id. An id that contains `+` or `#` would widen
-/// a filter, and `/` would shift its levels, so for such an id the filters with the placeholder are omitted.
+/// In the credential's filters, `{terminal}` is replaced by the terminal id. An id that contains `+` or `#`
+/// would widen such a filter, and one with `/` would shift its levels. For such an id, the filters that
+/// contain `{terminal}` are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions(Option<Box<Restrictions>>);
 
@@ -66,7 +68,6 @@ impl Permissions {
         self.get().publish.is_none() || self.get().subscribe.is_none()
     }
 
-    /// Returns whether rules decide what the terminal may publish.
     pub fn publishes_by_rules(&self) -> bool {
         self.get().publish.is_none()
     }
@@ -86,7 +87,8 @@ impl Permissions {
         self.get().rules.as_deref()
     }
 
-    /// Applies the rules. An allow rule must cover all of `wanted`, while a deny rule need only overlap it.
+    /// Returns whether the first matching rule allows the topic or filter `wanted`. An allow rule matches
+    /// only if it covers all of `wanted`. A deny rule matches if it overlaps `wanted` at all.
     fn is_allowed(&self, action: TopicAction, wanted: &str) -> bool {
         let Some(rules) = &self.get().rules else { return !filter::is_sys_topic(wanted) };
         let matches = |rule: &&TopicRule| match rule.allows {
@@ -115,7 +117,8 @@ impl Permissions {
         (self.get().subscribe.is_none() && self.get().rules.is_none()) || self.may_subscribe(topic)
     }
 
-    /// Returns whether the terminal may subscribe to a valid, plain filter. All of the filter must be permitted.
+    /// Returns whether the terminal may subscribe to a valid filter, given without any `$share/NAME/` prefix.
+    /// All of the filter must be permitted.
     pub fn may_subscribe(&self, wanted: &str) -> bool {
         match &self.get().subscribe {
             None if self.get().reads_sys && filter::is_sys_topic(wanted) => true,

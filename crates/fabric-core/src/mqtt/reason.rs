@@ -73,7 +73,6 @@ reasons! {
 }
 
 impl Reason {
-    /// Returns whether the code indicates a failure.
     pub fn is_error(self) -> bool {
         self.0 >= 0x80
     }
@@ -120,14 +119,14 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Why a genuine credential is refused. The reason is revealed only to a client that has presented the credential.
+/// Why an authentic credential is no longer accepted. The reason is revealed only to a client that has
+/// presented the credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Denial {
-    /// The credential has expired.
     Expired,
-    /// An operator has revoked it.
+    /// An operator has revoked the credential.
     Revoked,
-    /// Its terminal or app is deleted.
+    /// The credential's terminal or app is deleted.
     Deleted,
 }
 
@@ -141,7 +140,6 @@ impl Denial {
         }
     }
 
-    /// Returns the denial that corresponds to the leader's refusal, if any.
     pub fn of(refused: RefuseReason) -> Option<Self> {
         match refused {
             RefuseReason::Revoked => Some(Self::Revoked),
@@ -154,15 +152,13 @@ impl Denial {
 /// Why a connection ended or has to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseCause {
-    /// The terminal sent DISCONNECT.
     Disconnected,
     /// The network connection ended without DISCONNECT.
     ConnectionLost,
     /// No CONNECT arrived in time. Nothing is sent.
     ConnectTimeout,
-    /// CONNECT was refused with this reason code.
     Refused(Reason),
-    /// CONNECT was refused, although its credential is genuine.
+    /// CONNECT was refused, because its credential is authentic but no longer valid.
     Denied(Denial),
     /// The terminal broke the protocol or a limit, failed to re-authenticate, or had a PUBLISH refused under MQTT
     /// 3.1.1, which has no negative acknowledgement.
@@ -173,9 +169,9 @@ pub enum CloseCause {
     CredentialExpired,
     /// The leader ended the binding.
     Unbound(UnbindReason),
-    /// This edge is shutting down.
     ServerShuttingDown,
-    /// The edge is cut off from the leader, or the leader refused a request whose response cannot report a failure.
+    /// The edge cannot serve the connection now. For example, it cannot reach the leader, or the leader has
+    /// refused a request whose acknowledgement has no way to report a failure.
     ServerUnavailable,
     /// The terminal reads too slowly: the connection's output has exceeded its bound.
     TooSlow,
@@ -186,7 +182,6 @@ pub enum CloseCause {
 }
 
 impl CloseCause {
-    /// Returns why the credential is invalid, if that is the cause.
     pub fn denial(self) -> Option<Denial> {
         match self {
             Self::Denied(denial) => Some(denial),
@@ -243,9 +238,9 @@ impl CloseCause {
 pub enum AuthRefusal {
     /// No credential, or one that cannot be verified.
     BadCredential,
-    /// A genuine credential that does not allow this, such as one for another terminal or app.
+    /// An authentic credential that does not allow this connection, such as one for another terminal or app.
     NotAuthorized,
-    /// A genuine credential that is no longer valid.
+    /// An authentic credential that is no longer valid.
     Denied(Denial),
     /// The edge cannot decide now, for example because it has no keys from a leader yet or a login step has failed.
     Unavailable,
@@ -256,7 +251,6 @@ pub enum AuthRefusal {
 }
 
 impl AuthRefusal {
-    /// Returns the reason code for CONNACK.
     pub fn reason(self) -> Reason {
         match self {
             Self::BadCredential => Reason::BAD_USER_NAME_OR_PASSWORD,

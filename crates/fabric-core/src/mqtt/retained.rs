@@ -1,5 +1,8 @@
-//! Tracks the retained messages that new subscriptions have yet to receive, which are requested from the leader page by
-//! page.
+//! Tracks the retained messages that new subscriptions have yet to receive. They are requested from the
+//! leader page by page, in the order of their topics.
+//!
+//! An *ask* stands for the remaining retained messages of one subscription. Its *position* is the last topic
+//! that the subscription has received. A *live value* is a newly published message with the RETAIN flag.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,13 +15,12 @@ use super::action::{Action, RequestNo};
 pub(super) struct Ask {
     /// The filter, which is not shared.
     pub(super) filter: Box<str>,
-    /// The granted QoS.
     pub(super) qos: Qos,
     pub(super) identifier: Option<u32>,
     pub(super) no_local: bool,
     /// See [`cluster_proto::link::RetainedAsk::upto`].
     pub(super) upto: u64,
-    /// The last topic that was received, after which the next page begins. This is the ask's position.
+    /// The position: the next page begins after this topic.
     pub(super) after: Option<String>,
     /// If set, only this topic is requested, because an earlier connection received later topics but not this one.
     pub(super) topic: Option<String>,
@@ -34,28 +36,31 @@ impl Ask {
     }
 }
 
-/// The retained messages that a session has yet to receive, as `Ask`s, which its subscriptions bound. One request is
-/// outstanding at a time, and the next page is requested only when the last one is written, so a terminal that does not
-/// read holds one page.
+/// All asks of a session. Their number is bounded by its subscriptions.
+///
+/// One request is outstanding at a time, and the next page is requested only when the previous one is
+/// written. A terminal that does not read therefore holds at most one page in memory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asks {
     asks: VecDeque<Ask>,
     /// The filters in `asks`, so that a new subscription need not search thousands of them.
     filters: BTreeSet<Box<str>>,
-    /// The asks for single topics, by filter. They precede the others, and are not in `filters`.
+    /// By filter, the topics of the single-topic asks. Those asks are at the front of `asks`, and do not add
+    /// their filter to `filters`.
     topics: BTreeMap<Box<str>, BTreeSet<String>>,
-    /// A single-topic ask for each retained message that is queued behind a live value of its topic. Later topics may
-    /// be written first, so the next connection must request these topics separately.
+    /// A single-topic ask for each retained message that is queued behind a live value of its topic. Later
+    /// topics may be written first, which moves the position past this topic. If the connection ends then,
+    /// the next one must request the topic separately.
     behind: Vec<Ask>,
     /// By filter, the topics that pages omit, because an earlier connection has begun their QoS 2 exchange.
     omitted: BTreeMap<Box<str>, BTreeSet<String>>,
-    /// The outstanding request.
     request: Option<Request>,
     /// Whether requests are suspended until there is a leader again.
     parked: bool,
     /// The ask of the page that is being written, whose `after` is the last topic written.
     page: Option<Ask>,
-    /// The push after which `page` was read. Set until the page is moved ahead of the live messages that wait for it.
+    /// The last push before the leader read `page`. It is set until the page has been moved ahead of the live
+    /// messages that wait for it.
     pub(super) unplaced: Option<PushId>,
 }
 
@@ -94,7 +99,6 @@ impl Asks {
         self.omitted.get(filter).is_some_and(|topics| topics.contains(topic))
     }
 
-    /// Removes the asks for `filter`.
     pub(super) fn remove(&mut self, filter: &str) {
         self.omitted.remove(filter);
         let had_topics = self.topics.remove(filter).is_some();
@@ -109,7 +113,7 @@ impl Asks {
         self.asks.retain(|ask| *ask.filter != *filter);
     }
 
-    /// Returns whether nothing is left to request, to await, or to hand over to another connection.
+    /// Returns whether nothing is left to request, to await, or to record for the next connection.
     pub(super) fn is_empty(&self) -> bool {
         self.asks.is_empty() && self.request.is_none() && self.behind.is_empty()
     }
@@ -144,8 +148,10 @@ impl Asks {
         Some(Action::Retained { request, filter, upto: *upto, after: after.clone() })
     }
 
-    /// Handles the response to `request`, and returns its ask, which continues after the topic `next` if there is one.
-    pub(super) fn answered(&mut self, request: RequestNo, next: Option<String>) -> Option<Ask> {
+    /// Handles the response to `request`. `next` is the topic after which the next page begins, or `None` if
+    /// this page is the last. Returns the ask that the page is for, or `None` if the response is to be
+    /// ignored.
+    pub(super) fn handle_response(&mut self, request: RequestNo, next: Option<String>) -> Option<Ask> {
         if !self.ends(request) {
             return None;
         }
@@ -169,8 +175,9 @@ impl Asks {
         }
     }
 
-    /// Records that a retained message of `topic` has left the queue, written or not, and removes its entry in
-    /// `behind`. Those of one topic leave in the order of their pages.
+    /// Records that a retained message of `topic` has left the queue, written or not, and removes its entry
+    /// in `behind`. If the topic has several entries, the first is removed, because its message was queued
+    /// first.
     pub(super) fn unqueued(&mut self, topic: &str) {
         if let Some(at) = self.behind.iter().position(|ask| ask.topic.as_deref() == Some(topic)) {
             self.behind.remove(at);
@@ -188,14 +195,18 @@ impl Asks {
         }
     }
 
-    /// Returns the positions from which the next connection continues, and their exceptions. `is_writing` means that
-    /// messages of the last page are still queued. `recorded` and `trailing` are the topics of the queued retained
-    /// messages that the next connection resumes as QoS 2 exchanges, with `Origin::Retained` and `Origin::Trailing`
-    /// respectively.
+    /// Returns what the next connection needs to continue: the position of each filter, and the
+    /// [exceptions](RetainedRest::exceptions) to those positions.
+    ///
+    /// `is_writing` means that messages of the last page are still queued. The next connection resumes some
+    /// queued retained messages as QoS 2 exchanges, and must not request them again. `recorded` has the
+    /// topics of those with `Origin::Retained`, and `trailing` of those with `Origin::Trailing`.
     pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
         let page = self.page.as_ref().filter(|_| is_writing);
         let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);
-        // An ask without a position is that of a later SUBSCRIBE, and begins anew.
+        // `page` has the true position of its filter, so it replaces that filter's ask. An ask without a
+        // position is kept: it comes from a later SUBSCRIBE to the same filter, and starts from the
+        // beginning.
         let others = self.asks.iter().filter(|ask| Some(&*ask.filter) != begun || ask.after.is_none());
         let all = page.into_iter().chain(others).chain(&self.behind);
         let open = all.clone().filter(|ask| ask.topic.is_none());
@@ -208,7 +219,9 @@ impl Asks {
         let of_page = page.into_iter().flat_map(|page| recorded.iter().map(move |topic| (page, *topic)));
         let mut exceptions: BTreeMap<(&str, u64), BTreeSet<&str>> = BTreeMap::new();
         for (ask, topic) in singles.chain(of_page) {
-            // A later SUBSCRIBE has another `upto`, and gets a copy of its own.
+            // A topic is an exception if it is resumed although the position has not reached it, or if the
+            // position has passed it and it is not resumed. Comparing `upto` ignores the position of a later
+            // SUBSCRIBE to the same filter, which must receive the topic again.
             let expected = resumed.contains(topic).then_some(ask.upto);
             if ahead(&ask.filter, topic) == expected {
                 exceptions.entry((&*ask.filter, ask.upto)).or_default().insert(topic);
@@ -250,7 +263,8 @@ impl Asks {
         Some(ask)
     }
 
-    /// Ends `request` if it is outstanding, and returns whether it was for the ask that is now first.
+    /// Ends `request` if it is outstanding. Returns `false` if it is not, or if its ask has been removed
+    /// meanwhile.
     fn ends(&mut self, request: RequestNo) -> bool {
         self.request.take_if(|under_way| under_way.no == request).is_some_and(|ended| !ended.given_up)
     }
@@ -286,36 +300,36 @@ mod tests {
     }
 
     #[test]
-    fn one_page_is_under_way_at_a_time_and_the_next_goes_on_behind_it() {
+    fn pages_are_requested_one_at_a_time_and_each_continues_the_last() {
         let mut asks = Asks::default();
         asks.add(ask("a/#"));
         asks.add(ask("b"));
         assert_eq!(next(&mut asks, 1), Some(("a/#".to_owned(), None)));
         assert_eq!(next(&mut asks, 2), None);
-        assert!(asks.answered(RequestNo(1), Some("a/3".to_owned())).is_some());
+        assert!(asks.handle_response(RequestNo(1), Some("a/3".to_owned())).is_some());
         assert_eq!(next(&mut asks, 2), Some(("a/#".to_owned(), Some("a/3".to_owned()))));
-        assert!(asks.answered(RequestNo(2), None).is_some());
+        assert!(asks.handle_response(RequestNo(2), None).is_some());
         assert_eq!(next(&mut asks, 3), Some(("b".to_owned(), None)));
     }
 
     #[test]
-    fn an_answer_for_a_subscription_that_is_gone_is_nothing() {
+    fn a_response_for_a_removed_subscription_is_ignored() {
         let mut asks = Asks::default();
         asks.add(ask("a"));
         next(&mut asks, 1);
         asks.remove("a");
-        assert!(asks.answered(RequestNo(1), None).is_none() && asks.is_empty());
+        assert!(asks.handle_response(RequestNo(1), None).is_none() && asks.is_empty());
     }
 
     /// Found by fuzzing: alternating SUBSCRIBE and UNSUBSCRIBE must not pile up requests at the leader.
     #[test]
-    fn what_was_given_up_is_answered_before_the_next_is_asked_for() {
+    fn the_next_request_waits_for_the_response_to_an_abandoned_one() {
         let mut asks = Asks::default();
         asks.add(ask("a"));
         next(&mut asks, 1);
         asks.add(ask("a"));
         assert_eq!(next(&mut asks, 2), None);
-        assert!(asks.answered(RequestNo(1), Some("a".to_owned())).is_none());
+        assert!(asks.handle_response(RequestNo(1), Some("a".to_owned())).is_none());
         assert_eq!(next(&mut asks, 2), Some(("a".to_owned(), None)));
     }
 

@@ -16,11 +16,9 @@ const PLACEHOLDERS: &str = "the placeholders are {terminal}, {user}, {alias} and
 /// The terminal for which rules are expanded.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// The terminal's id.
     pub terminal: &'a str,
-    /// The user name, if a login has proven it.
+    /// The user name, if a login step has authenticated it.
     pub user: Option<&'a str>,
-    /// The terminal's registered tags and alias.
     pub attributes: &'a Attributes,
 }
 
@@ -33,7 +31,6 @@ enum Piece<'a> {
     Tag(&'a str),
 }
 
-/// Parses a rule.
 pub fn parse(text: &str) -> Result<TopicRule, String> {
     let (verb, rest) = text.trim().split_once(char::is_whitespace).ok_or(FORM)?;
     let (action, filter) = rest.trim_start().split_once(char::is_whitespace).ok_or(FORM)?;
@@ -48,12 +45,10 @@ pub fn parse(text: &str) -> Result<TopicRule, String> {
     new(allows, self::action(action).ok_or(FORM)?, filter.trim_start())
 }
 
-/// Returns the action with this name.
 pub fn action(name: &str) -> Option<TopicAction> {
     [TopicAction::Publish, TopicAction::Subscribe, TopicAction::All].into_iter().find(|it| word(*it) == name)
 }
 
-/// Creates a rule, or returns why `filter` is not valid in one.
 pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule, String> {
     let mut sample = String::new();
     for level in filter.split('/') {
@@ -85,14 +80,17 @@ pub fn text(rule: &TopicRule) -> String {
     format!("{} {} {}", if rule.allows { "allow" } else { "deny" }, word(rule.action), rule.filter)
 }
 
-/// Returns whether any rule depends on a terminal's alias or tags.
 pub fn need_attributes(rules: &[TopicRule]) -> bool {
     rules.iter().any(|rule| rule.filter.contains("{alias}") || rule.filter.contains("{tag:"))
 }
 
-/// Returns the filters of a rule for one terminal: one for each value of the rule's first tag that has several. A value
-/// that is missing or has a special meaning in filters never widens the permissions: an allow rule is omitted, and a
-/// deny rule applies to any value. Further tags with several values are treated the same way.
+/// Replaces the placeholders of a rule with one terminal's values, and returns the resulting filters. If a
+/// tag has several values, each yields its own filter. Only the first such tag in the rule is expanded like
+/// this.
+///
+/// A value is unusable if it is missing, if it has a special meaning in filters, or if it belongs to a second
+/// tag with several values. An unusable value never widens the permissions: an allow rule yields no filter,
+/// and a deny rule gets a wildcard in its place.
 pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     let mut tags = rule.filter.split('/').flat_map(pieces).filter_map(|piece| match piece {
         Ok(Piece::Tag(key)) => Some(key),
@@ -106,8 +104,9 @@ pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     }
 }
 
-/// Returns the filters of a rule for the `chosen` tag value. A deny rule replaces a leading value that starts with `$`
-/// by a wildcard. A wildcard matches no leading `$`, so the rule then gets a second filter with the value itself.
+/// Returns the filters of a rule for the `chosen` tag value. A deny rule yields two if a value at the start
+/// of the filter begins with `$`. For the terminal `$SYS`, `{terminal}/x` becomes `+/x`, like any unusable
+/// value. Because `+` does not match a leading `$`, the rule also yields `$SYS/x`.
 fn filters(
     rule: &TopicRule,
     subject: &Subject<'_>,
@@ -139,7 +138,7 @@ fn expand_with(
         match expand_level(level, subject, chosen, levels.is_empty() && !takes_dollar) {
             Some(level) => levels.push(level),
             None if rule.allows => return None,
-            // The value may span several levels.
+            // A value with `/` spans several levels, which `+` would not match.
             None if has_slash(level, subject) => {
                 levels.push("#".to_owned());
                 break;
@@ -258,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_refused_with_a_reason() {
+    fn an_invalid_rule_is_refused_with_a_reason() {
         for (rule, said) in [
             ("allow a/b", "a rule must be"),
             ("permit all a", "a rule must be"),
@@ -276,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_put_in_once() {
+    fn placeholders_inside_values_are_not_expanded() {
         assert_eq!(expanded("allow all {tag:site}/{alias}/d-{terminal}", "tv").unwrap(), "{alias}/ada/d-tv");
     }
 

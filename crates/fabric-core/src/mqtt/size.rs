@@ -9,7 +9,6 @@ use super::{
     packet::{ConnAckProperties, ProtocolVersion},
 };
 
-/// The encoded size of the Topic Alias property.
 pub const ALIAS_LEN: usize = 3;
 
 /// The user property of a PUBLISH that carries the push id, in decimal.
@@ -19,16 +18,15 @@ pub const PUSH_PROPERTY_ASKED: &str = "carillon-push-id";
 /// The user property that carries a push's metadata in a PUBLISH. With the value `1`, it asks for metadata and recalls
 /// in a CONNECT, and grants them in a CONNACK.
 pub const METADATA_PROPERTY: &str = "carillon-metadata";
-/// The value of `METADATA_PROPERTY` for a message without metadata. It is not an empty string, because some clients
-/// would let a sender's property of the same name overwrite that.
+/// The value of `METADATA_PROPERTY` for a message without metadata. It is not an empty string, because some
+/// client libraries would replace an empty value with a later property of the same name, which the sender may
+/// have forged.
 pub const NO_METADATA: &str = "{}";
 
 /// The properties of an MQTT 5 PUBLISH that differ between terminals; empty before MQTT 5.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnProperties<'a> {
-    /// The Subscription Identifiers of the matching subscriptions.
     pub subscription_ids: &'a [u32],
-    /// The Topic Alias, which replaces or accompanies the topic.
     pub alias: Option<Alias>,
     /// The push id, if the terminal has requested it.
     pub push: Option<PushId>,
@@ -37,12 +35,10 @@ pub struct OwnProperties<'a> {
 }
 
 impl OwnProperties<'_> {
-    /// Returns whether there are no such properties.
     pub fn is_empty(&self) -> bool {
         self.subscription_ids.is_empty() && self.alias.is_none() && self.push.is_none()
     }
 
-    /// Returns the encoded size of these properties.
     #[inline]
     pub fn len(&self) -> usize {
         let push = |push: PushId| {
@@ -95,7 +91,6 @@ pub fn codes_len(filters: usize) -> usize {
     1 + varint_len(remaining) + remaining
 }
 
-/// Returns the encoded size of an MQTT 5 CONNACK.
 pub fn connack_len(p: &ConnAckProperties) -> usize {
     let flag = |flag: Option<bool>| usize::from(flag.is_some()) * 2;
     let two = |number: Option<u16>| usize::from(number.is_some()) * 3;
@@ -121,7 +116,6 @@ pub fn connack_len(p: &ConnAckProperties) -> usize {
     1 + varint_len(remaining) + remaining
 }
 
-/// Returns the encoded size of a Variable Byte Integer.
 pub fn varint_len(value: usize) -> usize {
     match value {
         0..=127 => 1,

@@ -1,4 +1,7 @@
 //! Moves a page of retained messages ahead of the live messages that wait for it.
+//!
+//! A *live message* is one that a subscription receives as it is published. A *live value* is a live message
+//! with the RETAIN flag, which sets the retained message of its topic.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,6 @@ impl<M: MessageHandle> Waiting<M> {
         matches!(self.origin, Origin::Retained(_))
     }
 
-    /// Returns the topic if this is a subscription's retained message.
     pub(in crate::mqtt) fn retained_topic(&self) -> Option<&str> {
         let is_copy = matches!(self.origin, Origin::Retained(_) | Origin::Trailing(_));
         self.queued.message.as_ref().filter(|_| is_copy).map(|copy| copy.message().topic.as_str())
@@ -48,9 +50,9 @@ impl<M: MessageHandle> Deliveries<M> {
         self.retained
     }
 
-    /// Returns whether the queue has room for live messages to keep waiting for retained ones. If not, QoS 0 messages
-    /// would soon be dropped, or the queue would be too full to pull the pushes that a page of retained messages has to
-    /// follow.
+    /// Returns whether live messages may keep waiting for retained ones. They may not once the queue fills
+    /// up: QoS 0 messages would soon be dropped, or there would be no room to pull the pushes that must
+    /// precede the next page of retained messages.
     pub(in crate::mqtt) fn has_room_to_hold(&self) -> bool {
         self.untracked_len < UNTRACKED_LEN_MAX / 2
             && (self.feed != Feed::Behind || usize::from(self.pushes) <= PULL_BELOW)
@@ -65,9 +67,11 @@ impl<M: MessageHandle> Deliveries<M> {
         self.postponed.iter().find(|(postponed, _)| *postponed == push).map(|(_, outline)| outline)
     }
 
-    /// Moves the queued page of retained messages, which was read after the push `after`, ahead of the first live
-    /// message that waits for this page or a later one. Returns the topics whose retained messages stay behind a live
-    /// value. Returns `None`, and moves nothing, until every message that the page would overtake has arrived.
+    /// Moves the queued page of retained messages ahead of the first live message that waits for this page or
+    /// a later one. The leader read the page after the push `after`.
+    ///
+    /// Returns the topics whose retained messages stay behind a live value. Returns `None`, and moves
+    /// nothing, until every message that the page would overtake has arrived.
     pub(in crate::mqtt) fn advance_retained(
         &mut self,
         after: PushId,
@@ -90,15 +94,18 @@ impl<M: MessageHandle> Deliveries<M> {
         Some(first.map_or_else(Vec::new, |first| self.advance_to(start + first, awaits_later)))
     }
 
-    /// Moves the queued retained messages forward to index `place`, and returns the topics of those that stop behind
-    /// the last live value of their topic. That value may be older, so it must not be overtaken. If a message up to
-    /// that value waits for a later page, the retained message becomes `Origin::Trailing`, so that it does not keep
-    /// that page from being requested.
+    /// Moves the queued retained messages forward to index `place`. A retained message stops behind the last
+    /// live value of its topic, because that value may be older and would then replace it on the device.
+    /// Returns the topics of the messages that stop early.
+    ///
+    /// If the live value, or a message before it, waits for a later page, the retained message becomes
+    /// `Origin::Trailing`. Otherwise the queue would be stuck, because the next page is requested only when
+    /// no `Origin::Retained` message is left.
     fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) -> Vec<String> {
         let mut trailing_len: usize = self.queue.iter().map(Waiting::trailing_len).sum();
         let behind = self.queue.to_mut().split_off(place);
-        // The entries that the page overtakes, each with its index as its rank. A retained message that stays behind a
-        // live value has the rank of that value.
+        // The entries that the page overtakes, each with a rank to sort by: its index in `behind`. A retained
+        // message that stays behind a live value gets the rank of that value.
         let mut passed: Vec<(usize, Waiting<M>)> = Vec::new();
         // For each topic, the rank of its last live value, and whether that value is written only after a later page.
         let mut values: BTreeMap<String, (usize, bool)> = BTreeMap::new();

@@ -47,7 +47,7 @@ fn a_full_queue_makes_a_live_terminal_fall_behind_and_pull_when_half_empty() {
 }
 
 #[test]
-fn a_page_brings_what_is_new_and_the_last_makes_live() {
+fn a_page_adds_only_new_pushes_and_the_last_page_makes_the_terminal_live() {
     let mut deliveries = live();
     deliveries.push_live(push(7));
     deliveries.feed = Feed::Behind;
@@ -61,7 +61,7 @@ fn a_page_brings_what_is_new_and_the_last_makes_live() {
 }
 
 #[test]
-fn a_second_answer_that_says_live_changes_nothing_and_one_that_does_not_makes_it_pull_again() {
+fn a_live_terminal_ignores_a_last_page_and_pulls_again_after_any_other() {
     let mut deliveries = live();
     deliveries.page([push(1)], true);
     assert_eq!((deliveries.feed, deliveries.queue.len()), (Feed::Live, 0));
@@ -101,7 +101,7 @@ fn a_push_for_a_share_is_taken_while_live_and_once() {
     assert!(!deliveries.push_shared(shared(4)));
 }
 #[test]
-fn an_urgent_push_overtakes_what_is_ordinary_and_not_begun_and_keeps_the_order_of_its_own() {
+fn an_urgent_push_overtakes_only_ordinary_pushes_that_have_not_begun() {
     let mut deliveries = live();
     deliveries.resume(Waiting { packet_id: Some(1), origin: Origin::Resumed, ..push(1) });
     deliveries.enqueue(Waiting { packet_id: Some(2), ..push(2) });
@@ -117,7 +117,7 @@ fn an_urgent_push_overtakes_what_is_ordinary_and_not_begun_and_keeps_the_order_o
 }
 
 #[test]
-fn a_page_brings_urgent_pushes_that_are_older_than_ordinary_ones_that_came() {
+fn a_page_may_bring_urgent_pushes_that_are_older_than_queued_ordinary_ones() {
     let mut deliveries = live();
     deliveries.push_live(push(5));
     deliveries.fall_behind();
@@ -155,7 +155,7 @@ fn a_full_queue_takes_some_urgent_pushes_more_and_finds_the_others_with_its_next
 }
 
 #[test]
-fn who_is_behind_with_ordinary_pushes_takes_urgent_ones_as_they_are_dispatched() {
+fn a_terminal_that_pulls_ordinary_pushes_takes_urgent_ones_as_they_are_dispatched() {
     let mut deliveries = Deliveries::new(1);
     deliveries.fall_behind();
     deliveries.push_live(urgent(200));
@@ -176,7 +176,8 @@ fn who_is_behind_with_ordinary_pushes_takes_urgent_ones_as_they_are_dispatched()
 fn an_urgent_push_stays_behind_whatever_holds_a_place_of_the_window() {
     let mut deliveries = live();
     (1..=3).for_each(|id| deliveries.push_live(push(id)));
-    // The second push has begun ahead of the first, which needs no recording.
+    // The second push has a packet id before the first, as when its QoS 2 exchange is committed ahead of its
+    // turn.
     deliveries.queue.to_mut()[1].packet_id = Some(1);
     deliveries.push_live(urgent(4));
     assert_eq!(ids(&deliveries), [1, 2, 4, 3]);

@@ -1,8 +1,8 @@
 //! Handles application receipts: a PUBLISH to `$carillon/displayed` or `$carillon/opened` by which an application
 //! reports on pushes that it received.
 //!
-//! The payload names one push per line, either by its decimal id or by `key:` and its idempotency key. An id may
-//! be followed by the button that opened the push.
+//! The payload lists one push per line, either by its decimal id or by `key:` and its idempotency key. An id
+//! may be followed by `/` and the number of the button that opened the push, as in `7/3`.
 
 use cluster_proto::{
     AppReceipt, PushId,
@@ -13,14 +13,13 @@ use cluster_proto::{
 
 use crate::subscriptions::filter;
 
-/// Returns the kind of receipt that is reported on `topic`, if any.
 #[inline]
 pub(super) fn of_topic(topic: &str) -> Option<AppReceipt> {
     let name = topic.strip_prefix(filter::OWN_LEVEL)?.strip_prefix('/')?;
     AppReceipt::ALL.into_iter().find(|what| what.name() == name)
 }
 
-/// Parses the pushes that a payload names. Returns `None` if it is malformed, or names none or too many.
+/// Parses the list of pushes in a payload. Returns `None` if it is malformed, empty or too long.
 pub(super) fn names(payload: &[u8]) -> Option<Vec<PushName>> {
     let text = std::str::from_utf8(payload).ok()?;
     let mut names = Vec::new();
@@ -61,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_spoils_the_payload() {
+    fn a_malformed_payload_is_refused() {
         let long = format!("key:{}", "x".repeat(IDEMPOTENCY_KEY_LEN_MAX + 1));
         let many = "7\n".repeat(APP_RECEIPTS_PER_PUBLISH_MAX + 1);
         for wrong in ["", "\n", "x", "-1", "+1", "7 8", "key:", "18446744073709551616", &long, &many] {

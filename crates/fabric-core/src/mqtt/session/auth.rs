@@ -44,12 +44,11 @@ impl<M: MessageHandle> Session<M> {
         grant.permissions = permissions;
         self.cx.awaits_permissions = false;
         if let Some((cx, live)) = self.live_mut() {
-            live.give_up_forbidden(cx, out);
+            live.remove_forbidden(cx, out);
             live.flush(cx, at, out);
         }
     }
 
-    /// Ends the connection as revoked, with the Reason String of `denial`.
     pub fn close_void(&mut self, denial: Denial, out: &mut Vec<Action<M>>) {
         self.end_with(CloseCause::Unbound(UnbindReason::Revoked), Farewell::because(denial.text()), out);
     }
@@ -77,11 +76,11 @@ impl<M: MessageHandle> Session<M> {
         if let Err(cause) = ended {
             return self.end(cause, out);
         }
-        live.give_up_forbidden(&self.cx, out);
+        live.remove_forbidden(&self.cx, out);
         live.renewal = Renewal::Committing;
         let right = live.will_right(&self.cx);
-        // `Refused` is committed even if it is unchanged: an earlier refusal by the rules is not in the log, and the
-        // rules may change back.
+        // `Refused` is committed even if it is unchanged. If changed ACL rules had already forbidden the
+        // will, only this edge knows that. The leader would publish the will if the rules changed back.
         let is_news = |right: &WillRight| *right == WillRight::Refused || before.as_ref() != Some(right);
         match right.filter(|right| live.sequence.is_supported && is_news(right)) {
             Some(right) => out.push(Action::RenewWill(Box::new(right))),
@@ -136,7 +135,7 @@ impl<M: MessageHandle> Live<M> {
 }
 
 impl Context {
-    /// Returns the Reason String for an invalid credential. An anonymous client gets none.
+    /// Returns the Reason String if `cause` is an invalid credential. An anonymous client gets none.
     pub(super) fn denial_text(&self, cause: CloseCause) -> Option<&'static str> {
         let has_proven = matches!(cause, CloseCause::Denied(_))
             || self.grant.as_ref().is_some_and(|grant| grant.credential_issued_at != 0);

@@ -5,14 +5,16 @@ use cluster_proto::link::SubscriptionOptions;
 
 use crate::subscriptions::filter;
 
-/// Returns the options of a bridge's subscription, which it cannot request before MQTT 5: No Local, so that its own
-/// messages do not come back, and Retain As Published, so that it retains what is retained here.
+/// Returns the options for a bridge's subscription, which it cannot request itself before MQTT 5. No Local
+/// keeps the bridge's own messages from coming back. Retain As Published lets the other broker retain what is
+/// retained here.
 pub(super) fn options(asked: SubscriptionOptions, is_shared: bool) -> SubscriptionOptions {
     SubscriptionOptions { no_local: !is_shared, retain_as_published: true, ..asked }
 }
 
-/// Returns whether a bridge reports its connection state on this topic, by PUBLISH and by its will. A bridge does not
-/// stay connected if that is refused, but `$SYS` is reserved, so the message is accepted and discarded.
+/// Returns whether this is the topic on which a bridge reports its connection state, by PUBLISH and by its
+/// will. Terminals may not publish to `$SYS`, but a bridge does not stay connected if this message is
+/// refused. It is therefore accepted and discarded.
 pub(super) fn is_notice(topic: &str) -> bool {
     filter::is_sys_topic(topic) && filter::matches(topic, "$SYS/broker/connection/+/state")
 }

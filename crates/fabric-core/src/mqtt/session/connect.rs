@@ -15,8 +15,9 @@ use crate::mqtt::{
     reason::{self, AuthRefusal, CloseCause, Denial, Reason},
 };
 
-/// How many times the timeout for a binding may be restarted. The leader may wait 10 s for the edge of the terminal's
-/// last connection, and must then commit that edge's end.
+/// How many times the timeout for a binding may be restarted. A binding can take longer than one timeout: the
+/// leader may wait 10 s for the edge that served the terminal's previous connection, and must then commit
+/// that the edge is dead.
 const PROLONGATIONS_MAX: u8 = 3;
 
 /// The parameters of a CONNECT, kept until CONNACK is sent.
@@ -136,8 +137,9 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Gives an overdue [`Action::Bind`] more time. Call it before [`Self::handle_timeout`] if the edge has a leader,
-    /// which may be waiting for the end of the terminal's last connection.
+    /// Restarts the timeout of an overdue [`Action::Bind`], a limited number of times. Call it before
+    /// [`Self::handle_timeout`] if the edge has a leader, because the leader may be waiting for the
+    /// terminal's previous connection to end.
     pub fn prolong_binding(&mut self, now_ms: EdgeMs) {
         if let Stage::Binding(opening) = &mut self.stage
             && opening.deadline_ms <= now_ms
@@ -163,21 +165,22 @@ impl<M: MessageHandle> Session<M> {
         self.cx.config = Arc::clone(config);
     }
 
-    /// Returns [`SessionConfig::packet_len_max`] of this connection.
     #[inline]
     pub fn packet_len_max(&self) -> u32 {
         self.cx.config.packet_len_max
     }
 
-    /// Lowers the Maximum Packet Size of CONNACK to what the cluster takes. Call it before [`Self::handle_bound`].
+    /// Lowers the Maximum Packet Size that CONNACK announces to the cluster's limit. Call it before
+    /// [`Self::handle_bound`].
     pub fn limit_packets(&mut self, len_max: u32) {
         if let Stage::Binding(opening) = &mut self.stage {
             opening.announced_len_max = opening.announced_len_max.min(len_max);
         }
     }
 
-    /// Handles the response to [`Action::Bind`]: sends CONNACK and resumes the session. The pushes are those of
-    /// [`Bound::outbound`], in the same order. One without a message waits for `handle_payload`, like any other.
+    /// Handles the response to [`Action::Bind`]: sends CONNACK and resumes the session. `result` has one
+    /// `Queued` for each entry of [`Bound::outbound`], in the same order. A `Queued` without a message waits
+    /// for `handle_payload`.
     pub fn handle_bound(
         &mut self,
         at: Moment,
@@ -220,12 +223,11 @@ impl<M: MessageHandle> Session<M> {
             live.gather_copies();
             live.end_recalled_copies(out);
         }
-        live.give_up_forbidden(&self.cx, out);
+        live.remove_forbidden(&self.cx, out);
         live.flush(&self.cx, at, out);
         self.stage = Stage::Live(live);
     }
 
-    /// Closes a connection whose first packet is malformed, with a CONNACK if the version allows one.
     pub(super) fn refuse_first_packet(&mut self, malformed: Malformed, out: &mut Vec<Action<M>>) {
         let answered = match malformed.version {
             Some(version) => {
@@ -241,7 +243,6 @@ impl<M: MessageHandle> Session<M> {
         self.end(CloseCause::Peer(malformed.reason), out);
     }
 
-    /// Sends a CONNACK with an error, and closes the connection.
     fn refuse(
         &mut self,
         reason: Reason,

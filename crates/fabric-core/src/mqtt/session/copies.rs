@@ -1,8 +1,10 @@
 //! Writes the copies of a message (see [`crate::mqtt::copies`]), and gives their push one status.
 //!
-//! The message keeps one place in the queue, with the packet id of its next copy, until its last copy is written. The
-//! push is delivered when the terminal has accepted every copy. It is sent if a copy was written and another is refused
-//! or abandoned.
+//! The message keeps one entry in the queue until its last copy is written. That entry has the packet id of
+//! the next copy.
+//!
+//! The push is reported as delivered when the terminal has accepted every copy. It is reported as sent if one
+//! copy was written and another is refused or abandoned.
 
 use cluster_proto::{
     DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::WITHDRAWN_ACK_WAIT_S, link::Step,
@@ -10,7 +12,7 @@ use cluster_proto::{
 
 use super::{
     Context, Live,
-    flush::{Outgoing, TooLarge, is_ruled_out},
+    flush::{Outgoing, TooLarge, is_forbidden},
     live::push_receipt,
 };
 use crate::mqtt::{
@@ -109,7 +111,7 @@ impl<M: MessageHandle> Live<M> {
         };
         let given = if entry.qos == Qos::AtMostOnce { 0 } else { entry.packet_id };
         let is_refused =
-            is_ruled_out(cx, message, waiting.queued.marked) || self.extras.reserves(&message.topic);
+            is_forbidden(cx, message, waiting.queued.marked) || self.extras.reserves(&message.topic);
         let delivery = match is_refused {
             true => Err(DropReason::Refused),
             false => self.delivery(cx, at, outgoing, given).map_err(|TooLarge| DropReason::TooLarge),
@@ -153,9 +155,10 @@ impl<M: MessageHandle> Live<M> {
         let progress = if is_first_refusal { Progress::Incomplete } else { copy.progress };
         self.set_progress(push, progress);
         let open = self.open_copies(push);
-        // Record the refusal before the steps below, after which a resumed session would not resend the refused copy.
+        // The loop below ends the refused copy's exchange, so a resumed session would not learn of the
+        // refusal. Record it first.
         if is_first_refusal
-            && self.is_recorded()
+            && self.is_persistent()
             && !push.is_retained()
             && let [_, .., last] = open.as_slice()
             && last.qos == Qos::ExactlyOnce
@@ -163,7 +166,8 @@ impl<M: MessageHandle> Live<M> {
             out.push(Action::Step { request: None, packet_id: last.packet_id, step: Step::MarkIncomplete });
         }
         let answers: Vec<bool> = open.iter().map_while(|entry| entry.copy?.accepted).collect();
-        // The receipt precedes the last step, so a push that is pending has an open exchange.
+        // Emit the receipt before the last exchange advances. The log then never has this push pending
+        // without an open exchange, which would make the next connection deliver it again.
         if answers.len() == open.len() && progress != Progress::Settled {
             let outcome = match progress {
                 Progress::Incomplete if is_only => Outcome::Dropped(DropReason::Refused),
@@ -176,7 +180,7 @@ impl<M: MessageHandle> Live<M> {
             if is_accepted && entry.qos == Qos::ExactlyOnce {
                 self.receive(entry.packet_id, out);
             } else {
-                self.give_up(entry.packet_id, out);
+                self.free_packet_id(entry.packet_id, out);
             }
         }
     }
@@ -210,15 +214,16 @@ impl<M: MessageHandle> Live<M> {
             push_receipt(push, None, Outcome::Sent, out);
         }
         self.set_progress(push, Progress::Settled);
-        // The last copy ends first: its absence tells a resumed session that the push is incomplete.
+        // End the last copy first. If the edge is lost midway, a resumed session finds no exchange for the
+        // last copy, and concludes that the push is incomplete.
         for entry in open.iter().rev().filter(|entry| is_unwritten(entry)) {
             self.end_exchange(entry.packet_id, out);
         }
         progress != Progress::Unwritten
     }
 
-    /// Marks the exchanges of a push as copies if the session has resumed several for it, and merges their queue
-    /// entries into one.
+    /// Finds the pushes for which the session has resumed several exchanges. Marks those exchanges as copies,
+    /// and merges each push's queue entries into one.
     pub(super) fn gather_copies(&mut self) {
         let own = self.deliveries.window.iter().filter(|entry| entry.share.is_none());
         let pushes: Vec<PushId> = own.map(|entry| entry.push).collect();
@@ -245,9 +250,10 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Abandons the resumed QoS 1 copies of each push whose QoS 2 exchanges have all reached PUBREL, as happens after a
-    /// recall. The identifiers of those copies are unknown, so a resent one could reach a subscription that had the
-    /// push with QoS 2.
+    /// Abandons the resumed QoS 1 copies of each push whose QoS 2 exchanges have all reached PUBREL, as
+    /// happens after a recall. The Subscription Identifiers of the QoS 1 copies were not recorded. A resent
+    /// copy could therefore get the identifier of a subscription that has already received the push with
+    /// QoS 2.
     pub(super) fn end_recalled_copies(&mut self, out: &mut Vec<Action<M>>) {
         let has_ended = |entry: &&InFlight| {
             entry.phase == Phase::PubRelSent && entry.share.is_none() && !entry.push.is_retained()
@@ -284,7 +290,6 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Returns whether `packet_id`, taken from a queue entry, belongs to a copy.
     pub(super) fn is_copy(&self, packet_id: Option<u16>) -> bool {
         self.next_copy(packet_id).is_some()
     }

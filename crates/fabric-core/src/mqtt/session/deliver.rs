@@ -9,7 +9,7 @@ use cluster_proto::{
 
 use super::{
     Live, OfferResult, Session,
-    flush::{Outgoing, TooLarge, is_ruled_out},
+    flush::{Outgoing, TooLarge, is_forbidden},
     live::push_receipt,
 };
 use crate::mqtt::{
@@ -58,8 +58,9 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Supplies the message of a push that was queued without it; `None` means that the push is gone and not owed. A
-    /// large message that is not the next to be written is requested again by [`Action::FetchPayload`].
+    /// Supplies the message of a push that was queued without it. `None` means that the push no longer
+    /// exists. A large message is discarded unless it is the next to be written, and is requested again later
+    /// by [`Action::FetchPayload`].
     pub fn handle_payload(&mut self, at: Moment, push: PushId, message: Option<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let large = message.as_ref().map(M::message).filter(|message| message.is_large());
@@ -90,14 +91,17 @@ impl<M: MessageHandle> Session<M> {
         live.drop_front(cx, at, out);
         live.write_transients(cx, at, out);
         live.request_values(out);
-        // The rest of a page may have expired, and live messages wait for the next.
+        // If the rest of a page of retained messages has just expired, request the next page. Live messages
+        // may be waiting for it.
         live.ask_retained(out);
     }
 
-    /// Withdraws a push of the terminal or of a share, at the leader's request. If the push was not written, including
-    /// one that never arrived or has expired, the receipt `NotWritten` follows at once. Otherwise its outcome follows
-    /// when known. The leader repeats the request until it has a receipt, and a push that is still unacknowledged after
-    /// [`WITHDRAWN_ACK_WAIT_S`] is reported as `Sent`.
+    /// Withdraws a push of the terminal or of a share, at the leader's request.
+    ///
+    /// If the push was not written, the receipt `NotWritten` is emitted at once, even if the push never
+    /// arrived or has expired. If it was written, the receipt follows the terminal's acknowledgement. The
+    /// leader repeats its request until it has a receipt. A repetition after [`WITHDRAWN_ACK_WAIT_S`] reports
+    /// a push that is still unacknowledged as `Sent`.
     pub fn withdraw(
         &mut self,
         at: Moment,
@@ -108,7 +112,7 @@ impl<M: MessageHandle> Session<M> {
         self.withdraw_assigned(at, push, share, None, out);
     }
 
-    /// Like [`Self::withdraw`]. A receipt for a push that was not written names `assignment`.
+    /// Like [`Self::withdraw`], but if the push was not written, the receipt carries `assignment`.
     pub fn withdraw_assigned(
         &mut self,
         at: Moment,
@@ -126,8 +130,8 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Returns a share's push to the leader, unless this connection or an earlier one has written it: such a delivery
-    /// is completed ([MQTT-3.10.4-3]).
+    /// Gives a share's push back to the leader, unless this connection or an earlier one has written it. A
+    /// written delivery continues until it is acknowledged ([MQTT-3.10.4-3]).
     pub fn reclaim(
         &mut self,
         at: Moment,
@@ -155,18 +159,19 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Records that the edge has discarded pushes for the terminal, because the link that brought them is ending. The
-    /// session pulls them after [`Self::link_ready`], and messages without status that may follow them wait for that
-    /// pull.
+    /// Records that the edge has discarded pushes for the terminal, because their link is ending. The session
+    /// pulls them after [`Self::link_ready`]. A message without status that may have to follow a discarded
+    /// push waits for that pull.
     pub fn miss_pushes(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.deliveries.switch_off();
         }
     }
 
-    /// Restarts deliveries after the edge's resume has reported this session to the leader. A pull that seems
-    /// outstanding is repeated, because it was never sent: the session was bound by the old link's last response, and
-    /// pulled without a link.
+    /// Restarts deliveries after the edge's resume has reported this session to the leader.
+    ///
+    /// A pull that seems outstanding is repeated, because it was never sent. That happens if the last
+    /// response on the old link bound the session, which then pulled while there was no link.
     pub fn link_ready(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         live.is_link_lost = false;
@@ -202,7 +207,7 @@ impl<M: MessageHandle> Session<M> {
             return OfferResult::Later;
         }
         if at.room == 0
-            || is_ruled_out(cx, message.message(), false)
+            || is_forbidden(cx, message.message(), false)
             || live.extras.reserves(&message.message().topic)
             || expires_at_ms.is_some_and(|expires| expires <= at.ms)
         {
@@ -222,8 +227,9 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Returns whether a message without status that follows the push `after` needs [`Self::queue_untracked`]. A
-    /// retained one waits for room, because it may be the last value of its topic.
+    /// Returns whether a message without status must be passed to [`Self::queue_untracked`] instead of being
+    /// written now. `after` is the last push that it must not overtake. A message with the RETAIN flag is
+    /// also queued if the connection is full, because dropping it could lose the last value of its topic.
     pub fn holds_back(&self, at: Moment, message: &Message, after: PushId) -> bool {
         self.live().is_some_and(|live| {
             (message.retain && at.room == 0)
@@ -257,7 +263,8 @@ impl<M: MessageHandle> Session<M> {
                 order.is_set() && live.is_subscribing_to(&message.message().topic)
             }
         };
-        // The id of a retained message ensures that no receipt is sent.
+        // The entry gets an id from the range of retained messages, for which no receipts are sent. For
+        // `position`, see `Waiting::is_early`.
         let position = if is_early { order.position.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = blocks_of(message.message().size());
@@ -265,8 +272,9 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        // The message may overtake queued pushes only if it waits for no retained message, because that could not
-        // overtake the pushes that have begun.
+        // A session that sends copies queues messages that another would write at once, so they go ahead of
+        // later pushes. The exception is a message that waits for a retained one. The retained message cannot
+        // overtake pushes that have a packet id, so it could never get in front of this message.
         if cx.sends_copies()
             && matching != Matching::BestEffort
             && !is_early

@@ -1,11 +1,13 @@
 //! Holds messages without status that arrive while a SUBSCRIBE is being committed.
 //!
-//! A subscription receives pushes from its commit on, but the session learns of the commit later. If the session missed
-//! the QoS 0 messages in between, it could receive a retained value but not the message that clears it. So those
-//! messages wait in the queue, and the leader's reply shows which of them came after the commit.
+//! A subscription receives pushes from its commit on, but the session learns of the commit only later. If the
+//! session missed the QoS 0 messages in between, the terminal could receive a retained message but not the
+//! QoS 0 message that clears it. These *early* messages therefore wait in the queue, until the leader's
+//! response shows which of them were published after the commit.
 //!
-//! The same applies to messages for an older best-effort subscription: a push from after the commit arrives with
-//! status, and the QoS 0 messages that follow that push must wait for it.
+//! A message also waits if it matches both an existing best-effort subscription and the new subscription. A
+//! push from after the commit then arrives with status instead, and the QoS 0 messages that follow that push
+//! must wait for it.
 
 use cluster_proto::PushId;
 
@@ -32,7 +34,8 @@ impl Adding {
         out.extend(self.announced().map(Action::SubscribingEnded));
     }
 
-    /// Returns the announced filters. Shared ones are omitted, because the leader chooses the members of shares.
+    /// Returns the filters of this packet's [`Action::Subscribing`] actions. Shared ones are omitted, because
+    /// the leader chooses which member gets a share's message.
     fn announced(&self) -> impl Iterator<Item = Box<str>> {
         let is_plain = |filter: &str| matches!(validate_filter(filter), Ok(Filter::Plain(_)));
         self.filters.iter().filter(move |filter| self.is_announced && is_plain(filter)).cloned()
@@ -73,7 +76,8 @@ impl<M: MessageHandle> Live<M> {
                 Matching::BestEffort if is_later && subscriptions.wants_with_status(message, own) => {
                     return None;
                 }
-                // The message may also arrive as a tracked push. QoS 0 allows a loss, but not a duplicate.
+                // The subscription may have been committed before this push, which then also arrives with
+                // status. Drop this copy: QoS 0 allows a loss, but not a duplicate.
                 Matching::BestEffort if is_uncertain && subscriptions.wants_with_status(message, own) => {
                     dropped += 1;
                     return None;

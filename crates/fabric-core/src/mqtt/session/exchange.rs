@@ -44,7 +44,7 @@ impl<M: MessageHandle> Session<M> {
 
 impl<M: MessageHandle> Live<M> {
     pub(super) fn handle_puback(&mut self, ack: Ack, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
-        match self.answered(ack.packet_id) {
+        match self.written_delivery(ack.packet_id) {
             // An unknown id belongs to an earlier connection, or the PUBACK is a duplicate.
             None => return Ok(()),
             Some(entry) if entry.qos != Qos::AtLeastOnce => {
@@ -70,7 +70,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         let packet_id = ack.packet_id;
-        let Some(entry) = self.answered(packet_id) else {
+        let Some(entry) = self.written_delivery(packet_id) else {
             if !ack.reason.is_error() {
                 // The exchange has ended here, but the terminal still waits for PUBREL.
                 let reason = Reason::PACKET_ID_NOT_FOUND;
@@ -86,9 +86,10 @@ impl<M: MessageHandle> Live<M> {
                 Ok(())
             }
             Phase::Sent if ack.reason.is_error() => {
-                // The receipt goes first: a share's push that is pending without an exchange goes to another member.
+                // Emit the receipt before the exchange ends. If the leader saw a share's push pending without
+                // an exchange, it would give the push to another member.
                 push_receipt(entry.push, entry.share, Outcome::Dropped(DropReason::Refused), out);
-                self.give_up(packet_id, out);
+                self.free_packet_id(packet_id, out);
                 self.flush(cx, at, out);
                 Ok(())
             }
@@ -109,7 +110,7 @@ impl<M: MessageHandle> Live<M> {
 
     /// Continues an exchange after PUBREC by sending PUBREL. A persistent session commits the step first.
     pub(super) fn receive(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
-        let recorded = self.is_recorded();
+        let recorded = self.is_persistent();
         let Some(entry) = self.deliveries.window.get_mut(packet_id) else { return };
         if recorded {
             let request = self.requests.next();
@@ -128,27 +129,28 @@ impl<M: MessageHandle> Live<M> {
         ack: Ack,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        match self.answered(ack.packet_id).map(|entry| entry.phase) {
+        match self.written_delivery(ack.packet_id).map(|entry| entry.phase) {
             None => return Ok(()),
             Some(Phase::PubRelSent) => {}
             // PUBCOMP is valid only after PUBREL.
             Some(_) => return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
         }
-        self.give_up(ack.packet_id, out);
+        self.free_packet_id(ack.packet_id, out);
         self.flush(cx, at, out);
         Ok(())
     }
 
     /// Returns the delivery with this packet id, unless this connection has yet to write its PUBLISH.
-    fn answered(&self, packet_id: u16) -> Option<InFlight> {
+    fn written_delivery(&self, packet_id: u16) -> Option<InFlight> {
         let entry = self.deliveries.window.get(packet_id)?;
         let known = !matches!(entry.phase, Phase::Begin(_) | Phase::Ready);
         known.then_some(*entry)
     }
 
-    /// Frees a packet id, and records the end of a persistent session's QoS 2 exchange ahead of any later `Begin`.
-    pub(super) fn give_up(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
-        let recorded = self.is_recorded();
+    /// Frees a packet id. For a QoS 2 exchange of a persistent session, also has its end committed, before
+    /// any later exchange can reuse the id.
+    pub(super) fn free_packet_id(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
+        let recorded = self.is_persistent();
         let Some(entry) = self.deliveries.window.remove(packet_id) else { return };
         if recorded && entry.qos == Qos::ExactlyOnce {
             let request = matches!(entry.phase, Phase::Begin(_) | Phase::Ready).then(|| self.requests.next());
@@ -159,12 +161,15 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Ends an exchange whose message is gone or unwanted. A resumed QoS 2 exchange continues as if PUBREC had arrived.
-    /// That step is recorded first, because after PUBREL the terminal would take a repeated PUBLISH for a new message.
+    /// Ends an exchange whose message no longer exists or must not be delivered.
+    ///
+    /// The terminal may already have the PUBLISH of a resumed QoS 2 exchange, so that exchange continues with
+    /// PUBREL as if PUBREC had arrived. The step is committed first. Otherwise a later connection could
+    /// resend the PUBLISH after the PUBREL, and the terminal would take it for a new message.
     pub(super) fn end_exchange(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         match self.deliveries.window.get(packet_id) {
             Some(entry) if entry.qos == Qos::ExactlyOnce && entry.resumed => self.receive(packet_id, out),
-            _ => self.give_up(packet_id, out),
+            _ => self.free_packet_id(packet_id, out),
         }
     }
 }

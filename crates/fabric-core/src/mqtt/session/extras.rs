@@ -30,21 +30,23 @@ impl Extras {
         properties.iter().map(asked).max().unwrap_or(Self::None)
     }
 
-    /// Returns whether a newly queued push has to wait for its metadata.
     #[inline]
     pub(super) fn metadata_of(self, push: PushId) -> Metadata {
         if self == Self::Metadata && !push.is_retained() { Metadata::Missing } else { Metadata::Ready }
     }
 
-    /// Returns whether the terminal would take a push on this topic for Carillon's own message.
+    /// Returns whether a message on `topic` must not be delivered. A terminal that gets recall notices on
+    /// `$carillon` topics would mistake it for one of Carillon's own.
     #[inline]
     pub(super) fn reserves(self, topic: &str) -> bool {
         self == Self::Metadata && filter::is_own_topic(topic)
     }
 
-    /// Returns the push id to write, and whether empty metadata follows it. The first `PUSH_PROPERTY` and the first
-    /// `METADATA_PROPERTY` must be Carillon's, so a message without status gets the id 0 if its sender has added such a
-    /// property.
+    /// Returns the push id to write as a user property, and whether empty metadata follows it.
+    ///
+    /// Terminals trust the first `PUSH_PROPERTY` and the first `METADATA_PROPERTY` of a PUBLISH. A retained
+    /// message or one without status normally has neither. If its sender has added such a property, the edge
+    /// writes the push id 0, and empty metadata if needed, in front of it.
     #[inline]
     pub(super) fn own_properties(self, push: Option<PushId>, message: &Message) -> (Option<PushId>, bool) {
         match (self, push) {

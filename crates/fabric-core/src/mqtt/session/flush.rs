@@ -18,7 +18,7 @@ use crate::mqtt::{
 
 /// A PUBLISH whose QoS and subscription options are decided.
 pub(super) struct Outgoing<M> {
-    /// The push id, for a terminal that has requested it; `None` for a retained message or one without status.
+    /// `None` for a retained message or a message without status.
     pub(super) push: Option<PushId>,
     pub(super) message: M,
     pub(super) qos: Qos,
@@ -33,14 +33,16 @@ pub(super) struct TooLarge;
 impl<M: MessageHandle> Live<M> {
     /// Returns whether the front of the queue could be written if the connection had room.
     pub(super) fn has_waiting(&self) -> bool {
-        let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
+        let Some(next) = self.deliveries.queue.front().filter(|next| next.has_message()) else {
+            return false;
+        };
         match (next.qos, next.packet_id) {
             _ if awaits_suback(next, &self.pending) || self.awaits_retained(next) => false,
             _ if self.deliveries.window.awaits_abandoned(next.queued.head.id()) => false,
             _ if self.awaits_drop(next) || next.metadata != Metadata::Ready || next.is_template() => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
-            (Qos::ExactlyOnce, None) if self.is_recorded() => false,
+            (Qos::ExactlyOnce, None) if self.is_persistent() => false,
             (qos, None) => self.deliveries.window.has_room_for(next.share(), qos),
         }
     }
@@ -89,7 +91,7 @@ impl<M: MessageHandle> Live<M> {
                 && !waiting.is_template()
                 && self.deliveries.bypass_queue(waiting.queued.head)
             {
-                debug_assert!(waiting.is_here(), "a push has QoS 0 until its message arrives");
+                debug_assert!(waiting.has_message(), "a push has QoS 0 until its message arrives");
                 self.deliveries.window.reserve(pushes.len() + 1);
                 at.room = at.room.saturating_sub(self.write(cx, at, waiting, out));
             } else {
@@ -134,20 +136,23 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Starts to commit the QoS 2 deliveries that fit the window, before their turn to be written, so that their
-    /// commits overlap. Slots in the window are left for QoS 1 deliveries ahead of them. The search stops at a push
-    /// that needs no slot (QoS 0, expired or too large): it must be settled first, because the leader resumes an
-    /// unrecorded push with QoS 1 (I12). No push is begun behind an unrecorded retained message either, because the
-    /// next connection would resume the push before it fetches that message.
+    /// Starts to commit the QoS 2 exchanges of queued deliveries before their turn to be written, so that the
+    /// commits overlap. Leaves room in the window for the QoS 1 deliveries in front of them.
+    ///
+    /// If the edge is lost, the next connection resumes recorded exchanges before anything else. To keep the
+    /// order (I12), the search stops in two cases. One is a push that gets no packet id (QoS 0, expired or
+    /// too large): until it is settled, the leader would resume it with QoS 1. The other is a QoS 2 push
+    /// behind a retained message with QoS 0 or 1, which the next connection would fetch only after resuming
+    /// the push.
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
-        if self.deliveries.unbegun && self.is_recorded() {
+        if self.deliveries.unbegun && self.is_persistent() {
             self.begin_exchanges(cx, at, out);
         }
     }
 
-    /// Does the work of [`Self::begin_ahead`]. It is not inlined, so that the check there can be: most flushes have no
-    /// QoS 2 delivery.
+    /// Does the work of [`Self::begin_ahead`]. It is a separate function so that only the check is inlined:
+    /// most flushes have no QoS 2 delivery.
     #[inline(never)]
     fn begin_exchanges(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         let Some(no) = self.no else { return };
@@ -182,9 +187,11 @@ impl<M: MessageHandle> Live<M> {
                 _ => {}
             }
             if waiting.qos == Qos::ExactlyOnce && cx.sends_copies() {
-                // Even a single copy is recorded with its identifier, so that no later subscription takes its exchange.
+                // Even a single copy is recorded with its identifier. Otherwise a resumed session could
+                // attribute the exchange to a subscription that was added later.
                 let wanted = copies::wanted(&self.subscriptions, Some(no), waiting, 1);
-                // Copies may overfill the window, but must not take the places of the pushes in front of them.
+                // Copies may overfill the window, but not if QoS 1 deliveries in front of them still need
+                // room in it.
                 if wanted.len() > room && room < deliveries.window.room() {
                     return;
                 }
@@ -212,7 +219,7 @@ impl<M: MessageHandle> Live<M> {
     /// deliveries that were never begun because they are too large.
     pub(super) fn drop_front(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         while let Some(next) = self.deliveries.queue.front() {
-            let unbegun = next.qos == Qos::ExactlyOnce && next.packet_id.is_none() && self.is_recorded();
+            let unbegun = next.qos == Qos::ExactlyOnce && next.packet_id.is_none() && self.is_persistent();
             let message = next.queued.message.as_ref().filter(|_| unbegun && !self.awaits_drop(next));
             let too_large =
                 message.is_some_and(|message| len_min(cx, message, next) > self.packet_len_max as usize);
@@ -226,7 +233,7 @@ impl<M: MessageHandle> Live<M> {
             if self.is_copy(waiting.packet_id) {
                 self.end_copies(waiting.queued.head.id(), out);
             } else if let Some(packet_id) = waiting.packet_id {
-                self.give_up(packet_id, out);
+                self.free_packet_id(packet_id, out);
             } else if matches!(waiting.origin, Origin::Untracked { .. }) {
                 out.push(Action::Dropped(1));
             } else if let Some(message) = waiting.queued.message.as_ref().filter(|_| too_large) {
@@ -254,7 +261,7 @@ impl<M: MessageHandle> Live<M> {
         let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
         let is_refused =
-            is_ruled_out(cx, message.message(), marked) || self.extras.reserves(&message.message().topic);
+            is_forbidden(cx, message.message(), marked) || self.extras.reserves(&message.message().topic);
         let kind = message.message().kind;
         let outgoing = Outgoing { push: tracked, message, qos, dup, expires_at_ms, view };
         let deliveries = &mut self.deliveries;
@@ -283,7 +290,8 @@ impl<M: MessageHandle> Live<M> {
                 0
             }
             Err(reason) => {
-                // A share's forbidden push goes to another member, unless this one may already have received it.
+                // If this member may not receive a share's push, it gives the push back for another member.
+                // It does not if an earlier connection may already have written the push.
                 let is_resumed =
                     recorded && self.deliveries.window.get_mut(given).is_some_and(|entry| entry.resumed);
                 let returned = shared.filter(|_| is_refused && !is_resumed).map(Shared::returned);
@@ -332,7 +340,8 @@ impl<M: MessageHandle> Live<M> {
         })
     }
 
-    /// Completes a PUBLISH with its alias and expiry, and returns it with its size. Every delivery passes through here.
+    /// Adds the Topic Alias and the Message Expiry Interval to a PUBLISH, and returns it with its size in
+    /// bytes. Every delivery passes through here.
     #[inline(always)]
     pub(super) fn delivery<H: Borrow<M>>(
         &mut self,
@@ -380,8 +389,9 @@ impl<M: MessageHandle> Live<M> {
     #[inline]
     pub(super) fn waiting(&self, queued: Queued<M>) -> Waiting<M> {
         let qos = self.qos_of(&queued);
-        // A persistent session records QoS 2 before writing it, so a push that is not resumed was never sent.
-        let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_recorded());
+        // A persistent session commits a QoS 2 exchange before it writes the PUBLISH. This push has no
+        // exchange to resume, so it was never sent.
+        let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_persistent());
         let metadata = match self.extras.metadata_of(queued.head.id()) {
             Metadata::Missing if queued.message.as_ref().is_some_and(M::has_metadata) => Metadata::Ready,
             other => other,
@@ -399,12 +409,13 @@ impl<M: MessageHandle> Live<M> {
 /// Returns whether the permissions forbid a message. Every path to the terminal checks this, because a subscription may
 /// be older than the current rules or credential. For `marked`, see [`Queued::marked`].
 #[inline]
-pub(super) fn is_ruled_out(cx: &Context, message: &Message, marked: bool) -> bool {
+pub(super) fn is_forbidden(cx: &Context, message: &Message, marked: bool) -> bool {
     (message.kind == PushKind::Topic || marked)
         && cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_receive(&message.topic))
 }
 
-/// Returns the size of a PUBLISH without identifiers and alias. If that is too large, its exchange is not begun.
+/// Returns the size of a PUBLISH without its per-terminal properties, such as Subscription Identifiers and
+/// the Topic Alias. If even this size is too large, no QoS 2 exchange is begun for the message.
 pub(super) fn len_min<M: MessageHandle>(cx: &Context, message: &M, waiting: &Waiting<M>) -> usize {
     let has_expiry = waiting.queued.head.expires_at_ms() != EdgeMs::NEVER && message.message().tells_expiry;
     publish_len(message.message(), cx.version, waiting.qos, has_expiry, OwnProperties::default())

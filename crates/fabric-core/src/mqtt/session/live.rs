@@ -8,7 +8,7 @@ use cluster_proto::{
 use super::{
     Context,
     extras::Extras,
-    pending::{Pending, PutOff, REQUESTS_MAX},
+    pending::{Deferred, Pending, REQUESTS_MAX},
     sequence::Sequence,
 };
 use crate::mqtt::{
@@ -25,11 +25,11 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// The most uncommitted messages that are read from a connection that is about to be closed. This is half of the limit
-/// for the whole edge.
+/// The maximum number of uncommitted messages after [`super::Session::hurry`], which reads a closing
+/// connection beyond its Receive Maximum. This is half of the edge's limit for all its connections.
 const LAST_MESSAGES_MAX: usize = 32 * 1024;
-/// The most unfinished QoS 1 and 2 messages that are read from a connection that is about to be closed. The limit is
-/// low, because each packet id is compared with all before it. Further messages are never acknowledged.
+/// Like `LAST_MESSAGES_MAX`, for unfinished QoS 1 and 2 exchanges. The limit is lower, because each new
+/// packet id is compared with all earlier ones. Further messages are neither read nor acknowledged.
 const LAST_EXCHANGES_MAX: u16 = 4_096;
 
 /// A session whose CONNACK was sent. An idle one holds no heap memory except for its subscriptions.
@@ -40,35 +40,37 @@ pub(super) struct Live<M> {
     pub(super) session_expiry_s: u32,
     /// Whether the Session Expiry Interval was 0 at CONNECT, so that DISCONNECT may not raise it.
     expiry_was_zero: bool,
-    /// The session is persistent, and the tables may still have a forbidden subscription that was removed here. Every
-    /// UNSUBSCRIBE is then committed.
+    /// Whether this persistent session has dropped a subscription that its permissions forbid. The tables may
+    /// still have that subscription, so an UNSUBSCRIBE is committed even for a filter that the session does
+    /// not know.
     pub(super) has_removed_forbidden: bool,
     pub(super) will: WillFate,
     pub(super) packet_len_max: u32,
-    /// See [`super::Session::receive_maximum`].
     pub(super) receive_maximum: Option<u16>,
     pub(super) keep_alive: KeepAlive,
     pub(super) deliveries: Deliveries<M>,
-    pub(super) skipped: Option<Box<Skipped>>,
+    pub(super) skipped: Option<Box<AwaitedReceipts>>,
     pub(super) inbound: Inbound,
     pub(super) subscriptions: Subscriptions,
     /// The SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; at most [`REQUESTS_MAX`].
     pub(super) pending: LazyDeque<Pending>,
-    /// The deferred packet. Nothing is read while there is one.
-    pub(super) put_off: Option<Box<PutOff>>,
+    /// A packet that waits for the responses to earlier ones: see [`super::order`]. Nothing is read
+    /// meanwhile.
+    pub(super) deferred: Option<Box<Deferred>>,
     /// See [`super::Session::hurry`].
     pub(super) hurries: bool,
     pub(super) sequence: Sequence,
-    /// The retained messages that are still to be requested.
     pub(super) asks: Option<Box<Asks>>,
-    /// Whether the cluster has a record of outstanding retained messages, which this connection has to replace.
+    /// Whether an earlier connection recorded retained messages that it had not delivered. This connection
+    /// must then replace that record when it ends, even with an empty one.
     pub(super) has_resumed_retained: bool,
-    /// Whether the link to the leader is lost. No retained messages can then be fetched, so live ones do not wait for
-    /// them.
+    /// Whether the link to the leader is lost. Retained messages cannot be fetched then, so other messages do
+    /// not wait for them.
     pub(super) is_link_lost: bool,
     /// Whether the SUBACK of a best-effort subscription waits for [`Action::ConfirmFilters`].
     pub(super) confirms_filters: bool,
-    /// Whether the first best-effort subscription is confirmed; `None` before there is one.
+    /// Whether the leader has confirmed the filter of the first best-effort subscription; `None` before there
+    /// is one.
     pub(super) is_first_confirmed: Option<bool>,
     pub(super) aliases: Option<Box<Aliases>>,
     /// The most topic aliases that the edge may assign.
@@ -80,7 +82,7 @@ pub(super) struct Live<M> {
 
 /// Receipts whose commit the session waits for: see [`super::skip`] and [`super::rewind`].
 #[derive(Debug)]
-pub(super) struct Skipped {
+pub(super) struct AwaitedReceipts {
     pub(super) request: RequestNo,
     /// The earliest dropped push. Only later pushes wait for the commit, so that drops of urgent pushes cannot starve
     /// earlier ordinary ones.
@@ -99,7 +101,6 @@ pub(super) enum Renewal {
     Committing,
 }
 
-/// The counter that numbers a session's requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Requests(u32);
 
@@ -137,7 +138,7 @@ impl<M: MessageHandle> Live<M> {
             inbound: Inbound::default(),
             subscriptions: Subscriptions::default(),
             pending: LazyDeque::default(),
-            put_off: None,
+            deferred: None,
             hurries: false,
             sequence: Sequence::default(),
             asks: None,
@@ -154,18 +155,19 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Returns whether the session is persistent, so that each step of a QoS 2 exchange has to be committed.
-    pub(super) fn is_recorded(&self) -> bool {
+    pub(super) fn is_persistent(&self) -> bool {
         self.session_expiry_s > 0 && self.session.is_some() && self.no.is_some()
     }
 
     pub(super) fn may_read(&self, cx: &Context) -> bool {
-        // Where the Receive Maximum is enforced, the packet that exceeds it has to be read.
+        // If exceeding the Receive Maximum disconnects the terminal, one more packet is read in order to
+        // detect that.
         let most = usize::from(cx.config.receive_maximum) + usize::from(cx.enforces_receive_maximum());
         let has_last_room =
             || self.inbound.waiting() < LAST_MESSAGES_MAX && self.inbound.used() < LAST_EXCHANGES_MAX;
         let has_usual_room = self.inbound.waiting() < most && !self.inbound.is_probing();
         let room = has_usual_room || (self.hurries && has_last_room());
-        room && self.pending.len() < REQUESTS_MAX && self.put_off.is_none()
+        room && self.pending.len() < REQUESTS_MAX && self.deferred.is_none()
     }
 
     pub(super) fn deadline(&self, cx: &Context) -> Option<EdgeMs> {
@@ -193,7 +195,7 @@ impl<M: MessageHandle> Live<M> {
         self.keep_alive.heard(at.ms);
         match packet {
             // The caller has ignored `may_read`.
-            Packet::Publish(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.put_off.is_some() => {
+            Packet::Publish(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.deferred.is_some() => {
                 Err(CloseCause::Peer(Reason::QUOTA_EXCEEDED))
             }
             Packet::Publish(publish) => self.publish_in_turn(cx, at, publish, out),
@@ -237,7 +239,7 @@ impl<M: MessageHandle> Live<M> {
     /// Emits the last receipts, removes the subscriptions from the caller's index, and returns the `Close`.
     pub(super) fn settle(mut self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
         self.leave_copies();
-        let recorded = self.is_recorded();
+        let recorded = self.is_persistent();
         for entry in self.deliveries.window.iter() {
             // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.
             let is_exclusive = !recorded && entry.share.is_some() && entry.qos == Qos::ExactlyOnce;
@@ -246,7 +248,8 @@ impl<M: MessageHandle> Live<M> {
                 Phase::Ready => is_exclusive && entry.resumed,
                 Phase::Begin(_) | Phase::Receive(_) | Phase::PubRelSent => false,
             };
-            // The status is the same however a persistent session ends.
+            // A session that was persistent can end here, because its Session Expiry Interval was lowered to
+            // 0. The push then gets the same status as if the session had expired later.
             let was_persistent = entry.resumed || !self.expiry_was_zero;
             let outcome = match entry.withdrawn_at_s {
                 None if was_persistent => Outcome::Dropped(DropReason::SessionGone),
@@ -274,11 +277,14 @@ impl<M: MessageHandle> Live<M> {
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);
             let outcome = match waiting.queued.shared {
                 _ if push.is_retained() => continue,
-                // An earlier connection may have written the push, so it stays with this member ([MQTT-4.8.2-4]), or
-                // was settled above.
+                // An earlier connection may have written the push, so it is not given back. It stays with
+                // this member if the session persists ([MQTT-4.8.2-4]). Otherwise the loop over the window
+                // has settled it.
                 Some(_) if is_resumed && (recorded || waiting.qos == Qos::ExactlyOnce) => continue,
                 Some(shared) => {
-                    // The leader may give the push away before its Begin is committed, so the exchange must not remain.
+                    // End the exchange that was begun for the push. The leader may assign the push to another
+                    // member before this member's `Begin` is committed, and a later connection must not
+                    // resume it.
                     if let Some(packet_id) = waiting.packet_id.filter(|_| !is_resumed) {
                         out.push(Action::Step { request: None, packet_id, step: Step::Complete });
                     }

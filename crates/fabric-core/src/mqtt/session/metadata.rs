@@ -11,7 +11,8 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
-    /// Returns whether the terminal gets metadata and recalls or, while it is being bound, asks for them.
+    /// Returns whether the terminal gets metadata and recall notices. While CONNACK waits for the leader,
+    /// returns whether CONNECT requested them.
     pub fn wants_metadata(&self) -> bool {
         match &self.stage {
             Stage::Binding(opening) => opening.extras == Extras::Metadata,
@@ -20,7 +21,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Grants push ids at most. Call it before [`Self::handle_bound`] if the cluster cannot serve metadata.
+    /// Downgrades a request for metadata to one for push ids only. Call it before [`Self::handle_bound`] if
+    /// the cluster cannot serve metadata.
     pub fn decline_metadata(&mut self) {
         if let Stage::Binding(opening) = &mut self.stage {
             opening.extras = opening.extras.min(Extras::PushId);
@@ -52,7 +54,7 @@ impl<M: MessageHandle> Live<M> {
     #[inline(never)]
     pub(super) fn request_metadata(&mut self, out: &mut Vec<Action<M>>) {
         for waiting in self.deliveries.queue.iter_mut() {
-            if waiting.metadata == Metadata::Missing && waiting.is_here() {
+            if waiting.metadata == Metadata::Missing && waiting.has_message() {
                 waiting.metadata = Metadata::Requested;
                 out.push(Action::FetchMetadata(waiting.queued.head.id()));
             }

@@ -50,7 +50,6 @@ use super::{
     reason::{CloseCause, Reason},
 };
 
-/// The settings of a session that an operator can configure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
     /// The time allowed from opening the network connection to CONNECT.
@@ -67,7 +66,8 @@ pub struct SessionConfig {
     pub receive_maximum: u16,
     /// Whether an MQTT 5 terminal that exceeds the Receive Maximum is disconnected; otherwise reading pauses.
     pub strict_receive_maximum: bool,
-    /// Whether a QoS 0 message goes through the log when its order requires it; otherwise it is always relayed at once.
+    /// Whether a QoS 0 message goes through the log if it could otherwise overtake an earlier message of its
+    /// publisher, or if it is retained. If `false`, it is always relayed directly.
     pub ordered_qos0: bool,
     /// Whether an MQTT 5 terminal gets a PUBLISH per matching Subscription Identifier, instead of one with them all.
     pub copy_per_subscription: bool,
@@ -79,7 +79,6 @@ pub struct SessionConfig {
     pub topic_alias_maximum: u16,
     /// The most subscriptions of a session, until [`Session::limit_subscriptions`] is called.
     pub subscriptions_max: usize,
-    /// The Response Information for MQTT 5 terminals that request it.
     pub response_information: Option<String>,
 }
 
@@ -104,12 +103,9 @@ impl Default for SessionConfig {
     }
 }
 
-/// The result of a committed change to a session's subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// The terminal's number.
     pub no: TerminalNo,
-    /// The replicated session.
     pub session: SessionId,
     /// The log position of the change. Later pushes and retained messages reach the new subscriptions as live messages.
     pub index: u64,
@@ -117,12 +113,13 @@ pub struct Changed {
     pub after: PushId,
 }
 
-/// The result of offering a message without status to a session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OfferResult<'a, M> {
-    /// Write this PUBLISH. It borrows the message, because a reference count shared by all shards is too costly.
+    /// Write this PUBLISH. The message is borrowed, because cloning it for each subscriber would make the
+    /// shards contend for its reference count.
     Deliver(Delivery<&'a M>),
-    /// The message is dropped and should be counted: the connection is full, or it is forbidden, too large or expired.
+    /// The message is dropped, and the caller should count that. Either the connection is full, or the
+    /// message is forbidden, too large or expired.
     Dropped,
     /// No subscription wants the message, because of No Local or because the subscription was just removed.
     NotWanted,
@@ -162,7 +159,6 @@ pub struct Session<M> {
 struct Context {
     config: Arc<SessionConfig>,
     version: ProtocolVersion,
-    /// Set once the terminal is authenticated.
     grant: Option<Box<Grant>>,
     /// The will's topic, for checking it against later rules. The leader keeps the will itself.
     will_topic: Option<Box<str>>,
@@ -216,8 +212,6 @@ impl<M: MessageHandle> Session<M> {
         Self { cx, stage: Stage::AwaitConnect { deadline_ms, random: random.to_le_bytes() } }
     }
 
-    // ------------------------------------------------------------ queries
-
     /// Returns the version in which to encode packets; meaningless before CONNECT.
     pub fn version(&self) -> ProtocolVersion {
         self.cx.version
@@ -233,7 +227,7 @@ impl<M: MessageHandle> Session<M> {
         self.cx.grant.as_deref()
     }
 
-    /// Returns whether CONNECT had a will, even after the close.
+    /// Returns whether the session has accepted a will from CONNECT, even after the close.
     pub fn has_will(&self) -> bool {
         self.cx.will_topic.is_some()
     }
@@ -248,7 +242,6 @@ impl<M: MessageHandle> Session<M> {
         matches!(self.stage, Stage::Binding(_))
     }
 
-    /// Returns whether the session has closed its connection.
     pub fn is_closed(&self) -> bool {
         matches!(self.stage, Stage::Closed)
     }
@@ -267,12 +260,10 @@ impl<M: MessageHandle> Session<M> {
         !self.cx.awaits_permissions && self.live().is_some_and(Live::has_waiting)
     }
 
-    /// Returns the terminal's number, once it has one.
     pub fn no(&self) -> Option<TerminalNo> {
         self.live().map_or_else(|| self.grant().and_then(|grant| grant.no), |live| live.no)
     }
 
-    /// Returns the id of the replicated session, once there is one.
     pub fn session(&self) -> Option<SessionId> {
         self.live().and_then(|live| live.session)
     }
@@ -298,7 +289,8 @@ impl<M: MessageHandle> Session<M> {
         self.live().into_iter().flat_map(Live::in_flight)
     }
 
-    /// Returns the assignment with which a share's push would be returned. A push that is written has none.
+    /// Returns the leader's assignment number for a share's push that is still queued, or `None` once the
+    /// push is written.
     pub fn assignment(&self, push: PushId, share: TerminalNo) -> Option<Assignment> {
         let mut queue = self.live()?.deliveries.queue.iter();
         queue.find(|it| it.queued.head.id() == push && it.share() == Some(share))?.queued.shared?.assignment
@@ -320,8 +312,6 @@ impl<M: MessageHandle> Session<M> {
             Stage::Closed => None,
         }
     }
-
-    // ------------------------------------------------------------ connection events
 
     /// Handles a packet from the terminal. Call it only while [`Session::may_read`], or the connection may be closed.
     pub fn handle_packet(&mut self, at: Moment, packet: Packet, out: &mut Vec<Action<M>>) {
@@ -358,7 +348,6 @@ impl<M: MessageHandle> Session<M> {
         self.cx.drops_denied = drops;
     }
 
-    /// Handles input that could not be decoded.
     pub fn handle_malformed(&mut self, malformed: Malformed, out: &mut Vec<Action<M>>) {
         if let Stage::AwaitConnect { .. } = self.stage {
             return self.refuse_first_packet(malformed, out);
@@ -366,12 +355,10 @@ impl<M: MessageHandle> Session<M> {
         self.end_with(CloseCause::Peer(malformed.reason), Farewell::because(malformed.what), out);
     }
 
-    /// Handles a connection that ended without DISCONNECT.
     pub fn handle_connection_lost(&mut self, out: &mut Vec<Action<M>>) {
         self.end(CloseCause::ConnectionLost, out);
     }
 
-    /// Closes the connection if its deadline has passed.
     pub fn handle_timeout(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deadline().is_none_or(|deadline_ms| at.ms < deadline_ms) {
             return;
@@ -386,7 +373,8 @@ impl<M: MessageHandle> Session<M> {
         self.end(cause, out);
     }
 
-    /// Returns whether [`Self::handle_timeout`] would close the connection, and a packet could still prevent that.
+    /// Returns whether the deadline has passed for a reason other than an expired credential. The caller
+    /// should then read the socket before it calls [`Self::handle_timeout`], because a packet may be waiting.
     pub fn is_overdue(&self, now_ms: EdgeMs) -> bool {
         self.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms)
             && !self.cx.credential_expired(now_ms)
@@ -403,9 +391,8 @@ impl<M: MessageHandle> Session<M> {
         self.end_with(cause, Farewell { text: None, reference }, out);
     }
 
-    // ------------------------------------------------------------ responses
-
-    /// Handles the response to [`Action::Accept`], [`Action::PubRel`] and the other actions that name this method.
+    /// Handles the response to [`Action::Accept`], [`Action::PubRel`] and the other actions whose
+    /// documentation says so.
     pub fn handle_published(
         &mut self,
         at: Moment,
@@ -415,7 +402,7 @@ impl<M: MessageHandle> Session<M> {
     ) {
         let Stage::Live(live) = &mut self.stage else { return };
         let result = live.handle_published(&self.cx, at, request, result, out);
-        let result = result.and_then(|()| live.go_on(&self.cx, at, out));
+        let result = result.and_then(|()| live.handle_deferred(&self.cx, at, out));
         self.end_if_err(result, out);
     }
 
@@ -447,11 +434,9 @@ impl<M: MessageHandle> Session<M> {
     ) {
         let Stage::Live(live) = &mut self.stage else { return };
         let result = live.handle_changed(&self.cx, at, request, result, out);
-        let result = result.and_then(|()| live.go_on(&self.cx, at, out));
+        let result = result.and_then(|()| live.handle_deferred(&self.cx, at, out));
         self.end_if_err(result, out);
     }
-
-    // ------------------------------------------------------------ closing
 
     fn live(&self) -> Option<&Live<M>> {
         match &self.stage {
@@ -517,9 +502,7 @@ const DISCONNECT_LEN: u32 = 4;
 /// The properties that accompany the reason code when an MQTT 5 connection is refused or closed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Farewell<'a> {
-    /// The Reason String.
     text: Option<&'a str>,
-    /// The Server Reference.
     reference: Option<&'a str>,
 }
 

@@ -4,8 +4,9 @@
 //! that could overtake an earlier one is therefore deferred until the earlier one has its response, and nothing is read
 //! meanwhile. A terminal that waits for its acknowledgements is never delayed.
 //!
-//! QoS 1 and 2 messages reach subscribers through the log, and QoS 0 messages directly. So a QoS 0 message also goes
-//! through the log while it could overtake a logged one; [`super::sequence`] decides that.
+//! QoS 1 and 2 messages reach subscribers through the log, while QoS 0 messages normally take a faster,
+//! direct route. A QoS 0 message that could overtake a logged one goes through the log too: see
+//! [`super::sequence`].
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,7 @@ use cluster_proto::{Message, PushId, PushKind};
 
 use super::{
     Context, Live, Session,
-    pending::{Pending, PutOff},
+    pending::{Deferred, Pending},
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment},
@@ -35,8 +36,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Sets whether the edge is near its limit of uncommitted messages. A connection then has only one uncommitted
-    /// message at a time.
+    /// Sets whether the edge is near its limit of uncommitted messages. While it is, each PUBLISH waits until
+    /// the connection's earlier ones are committed.
     #[inline]
     pub fn set_lane_full(&mut self, is_full: bool) {
         if let Some((_, live)) = self.live_mut() {
@@ -51,12 +52,13 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Stops waiting for responses, because the connection is taken over or redirected. Returns whether the session was
-    /// live. The caller then reads what has arrived, which may end in a DISCONNECT, before it closes the connection.
+    /// Prepares for a takeover, kick or redirect: from now on, packets are handled without waiting for the
+    /// responses to earlier ones. Returns whether the session was live. The caller then reads the packets
+    /// that have already arrived, because the last may be a DISCONNECT, and closes the connection.
     pub fn hurry(&mut self, at: Moment, out: &mut Vec<Action<M>>) -> bool {
         let Some((cx, live)) = self.live_mut() else { return false };
         live.hurries = true;
-        let result = live.go_on(cx, at, out);
+        let result = live.handle_deferred(cx, at, out);
         self.end_if_err(result, out);
         true
     }
@@ -70,15 +72,15 @@ impl<M: MessageHandle> Live<M> {
         publish: Box<Publish>,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        if self.hurries || !self.puts_off(&publish) {
+        if self.hurries || !self.must_defer(&publish) {
             return self.handle_publish(cx, at, publish, out);
         }
-        self.put_off = Some(Box::new(PutOff::Publish(publish)));
+        self.deferred = Some(Box::new(Deferred::Publish(publish)));
         Ok(())
     }
 
-    fn puts_off(&self, publish: &Publish) -> bool {
-        !self.pending.is_empty() || (self.sequence.puts_off(publish) && self.inbound.waiting() > 0)
+    fn must_defer(&self, publish: &Publish) -> bool {
+        !self.pending.is_empty() || (self.sequence.must_defer(publish) && self.inbound.waiting() > 0)
     }
 
     pub(super) fn subscribe_in_turn(
@@ -93,7 +95,7 @@ impl<M: MessageHandle> Live<M> {
         if !waits || self.hurries || self.is_in_use(cx, subscribe.packet_id) {
             return self.handle_subscribe(cx, at, subscribe, &follows, out);
         }
-        self.put_off = Some(Box::new(PutOff::Subscribe(subscribe, follows)));
+        self.deferred = Some(Box::new(Deferred::Subscribe(subscribe, follows)));
         Ok(())
     }
 
@@ -108,7 +110,7 @@ impl<M: MessageHandle> Live<M> {
         if !waits || self.hurries || self.is_in_use(cx, unsubscribe.packet_id) {
             return self.handle_unsubscribe(cx, unsubscribe, out);
         }
-        self.put_off = Some(Box::new(PutOff::Unsubscribe(unsubscribe)));
+        self.deferred = Some(Box::new(Deferred::Unsubscribe(unsubscribe)));
         Ok(())
     }
 
@@ -123,31 +125,31 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Handles the deferred packet, if the responses that it waited for have arrived.
-    pub(super) fn go_on(
+    pub(super) fn handle_deferred(
         &mut self,
         cx: &Context,
         at: Moment,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        let is_due = self.put_off.as_deref().is_some_and(|put_off| match put_off {
+        let is_due = self.deferred.as_deref().is_some_and(|deferred| match deferred {
             _ if self.hurries => true,
-            PutOff::Publish(publish) => !self.puts_off(publish),
-            PutOff::Subscribe(..) => self.inbound.waiting() == 0 && self.pending.is_empty(),
-            PutOff::Unsubscribe(_) => self.inbound.waiting() == 0 && !self.awaits_confirmation(),
+            Deferred::Publish(publish) => !self.must_defer(publish),
+            Deferred::Subscribe(..) => self.inbound.waiting() == 0 && self.pending.is_empty(),
+            Deferred::Unsubscribe(_) => self.inbound.waiting() == 0 && !self.awaits_confirmation(),
         });
-        match self.put_off.take_if(|_| is_due).map(|due| *due) {
-            Some(PutOff::Publish(publish)) => self.handle_publish(cx, at, publish, out),
-            Some(PutOff::Subscribe(subscribe, follows)) => {
+        match self.deferred.take_if(|_| is_due).map(|due| *due) {
+            Some(Deferred::Publish(publish)) => self.handle_publish(cx, at, publish, out),
+            Some(Deferred::Subscribe(subscribe, follows)) => {
                 self.handle_subscribe(cx, at, subscribe, &follows, out)
             }
-            Some(PutOff::Unsubscribe(unsubscribe)) => self.handle_unsubscribe(cx, unsubscribe, out),
+            Some(Deferred::Unsubscribe(unsubscribe)) => self.handle_unsubscribe(cx, unsubscribe, out),
             None => Ok(()),
         }
     }
 
-    /// Returns the queue indices of the pushes whose QoS may depend on new subscriptions, which were committed after
-    /// the push `committed` and are not in effect in this session yet. A push up to `committed` keeps its QoS if an
-    /// existing replicated subscription matches it.
+    /// Returns the queue indices of the pushes whose QoS new subscriptions may change. Call it before those
+    /// subscriptions are added. `committed` is the last push before their commit. A push up to `committed`
+    /// keeps its QoS if an existing replicated subscription matches it.
     pub(super) fn places_to_decide(&self, committed: PushId) -> Vec<usize> {
         let is_of_older = |waiting: &Waiting<M>| {
             let message = waiting.queued.message.as_ref().map(M::message);

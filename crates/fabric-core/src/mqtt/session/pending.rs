@@ -24,15 +24,16 @@ pub(super) struct Pending {
     pub(super) request: RequestNo,
     pub(super) answer: Codes,
     pub(super) change: Change,
-    /// The unanswered `ConfirmFilters` request of a SUBSCRIBE with both best-effort and replicated filters, which the
-    /// SUBACK also waits for.
+    /// The outstanding `ConfirmFilters` request, if this SUBSCRIBE has both best-effort and replicated
+    /// filters. The SUBACK waits for its response as well as for the commit.
     pub(super) confirmation: Option<RequestNo>,
     /// The leader's response, while the confirmation or the response to an earlier packet is missing.
     pub(super) result: Option<RequestResult>,
-    /// Whether the link was lost while the request was pending, so that the change may have taken effect earlier than
-    /// the response says.
+    /// Whether the link was lost while the request was pending. The edge then resends the request, so the
+    /// change may have taken effect at an earlier log position than the response reports.
     pub(super) is_repeated: bool,
-    /// The forbidden subscriptions that this SUBSCRIBE replaces. If it is refused, the leader has to remove them.
+    /// The forbidden subscriptions that are still in the tables, and whose filters this SUBSCRIBE adds again.
+    /// If the leader refuses this SUBSCRIBE, the session asks it to remove them.
     pub(super) deferred_removals: Vec<ActiveSubscription>,
 }
 
@@ -43,7 +44,6 @@ pub(super) enum Change {
     Unsubscribe(Vec<(usize, Box<str>)>),
 }
 
-/// Subscriptions of one packet that are being replicated.
 #[derive(Debug, Default)]
 pub(super) struct Adding {
     pub(super) held: Vec<(usize, ActiveSubscription)>,
@@ -83,15 +83,15 @@ impl Pending {
         self.adding().is_some_and(|adding| adding.filters.contains(filter))
     }
 
-    /// Returns whether this packet may add a subscription that matches `topic`. A long list is assumed to match,
-    /// because that only delays a push by one commit.
+    /// Returns whether this packet may add a subscription that matches `topic`. A packet with many filters is
+    /// assumed to match without a search. A false match only delays a push by one commit.
     pub(super) fn matches(&self, topic: &str) -> bool {
         self.adding().is_some_and(|Adding { held, .. }| {
             held.len() > SEARCHED_MAX || held.iter().any(|(_, held)| held.matches(topic))
         })
     }
 
-    pub(super) fn answered(self) -> Packet {
+    pub(super) fn into_ack(self) -> Packet {
         match self.change {
             Change::Subscribe(_) => Packet::SubAck(self.answer),
             Change::Unsubscribe(_) => Packet::UnsubAck(self.answer),
@@ -109,14 +109,15 @@ impl Pending {
     }
 }
 
-/// A packet that is deferred until earlier ones have their responses.
 #[derive(Debug)]
-pub(super) enum PutOff {
-    /// Waits for every subscription change, whatever its topic: the PUBLISH may be a request whose response the
-    /// subscription is for. It also waits for earlier messages when `Sequence::puts_off` requires that.
+pub(super) enum Deferred {
+    /// Waits for every earlier SUBSCRIBE and UNSUBSCRIBE, whatever its filters. The PUBLISH may be a request,
+    /// and the terminal may have just subscribed to the topic of the response. It also waits for earlier
+    /// messages if `Sequence::must_defer` says so.
     Publish(Box<Publish>),
-    /// Waits for all earlier packets. Each flag is set if its filter may match an earlier PUBLISH. Such a subscription
-    /// is replicated, because only the log can order it against that PUBLISH.
+    /// Waits for all earlier packets. There is one flag per filter, which is set if the filter may match an
+    /// earlier PUBLISH. Such a subscription is replicated even with QoS 0, because only the log can order it
+    /// after that PUBLISH.
     Subscribe(Subscribe, Vec<bool>),
     /// Waits for earlier PUBLISH packets, and for the SUBACKs of best-effort subscriptions.
     Unsubscribe(Unsubscribe),

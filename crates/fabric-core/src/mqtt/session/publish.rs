@@ -99,8 +99,10 @@ impl<M: MessageHandle> Live<M> {
             None => {
                 self.sequence.entered_log();
                 let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
-                let exchange = (qos == Qos::ExactlyOnce && self.is_recorded()).then_some(packet_id);
-                // In MQTT 5 a refusal ends the exchange, and a repetition is a new message ([MQTT-4.3.3-9]).
+                let exchange = (qos == Qos::ExactlyOnce && self.is_persistent()).then_some(packet_id);
+                // Before MQTT 5 a refusal closes the connection, and the terminal resends this message and
+                // the later ones. In MQTT 5 it ends only this exchange, and a repetition is a new message
+                // ([MQTT-4.3.3-9]).
                 let is_chained = !cx.version.is_v5();
                 let previous = exchange.filter(|_| is_chained).and_then(|_| self.inbound.last_qos_2());
                 self.inbound.push_message(packet_id, qos, request, &publish.topic);
@@ -188,7 +190,7 @@ impl<M: MessageHandle> Live<M> {
             // PUBREL is valid only after PUBREC.
             Seen::Waiting | Seen::InUse => return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
             Seen::Taken if self.inbound.is_completing(packet_id) => {}
-            Seen::Taken if self.is_recorded() => {
+            Seen::Taken if self.is_persistent() => {
                 let request = self.requests.next();
                 self.inbound.pubrel(packet_id, request);
                 out.push(Action::PubRel { request, packet_id });
@@ -224,7 +226,7 @@ impl<M: MessageHandle> Live<M> {
         let reason = match result {
             Ok(PublishOutcome::Accepted) => Reason::SUCCESS,
             Ok(PublishOutcome::NoSubscribers) => Reason::NO_MATCHING_SUBSCRIBERS,
-            // These outcomes are not valid for a single message.
+            // The leader does not send these outcomes in response to a single message.
             Ok(PublishOutcome::Each(_) | PublishOutcome::Delay { .. }) => Reason::UNSPECIFIED_ERROR,
             Err(refused) => reason::refused_request(refused),
         };
@@ -235,8 +237,9 @@ impl<M: MessageHandle> Live<M> {
     fn acknowledge(&mut self, cx: &Context, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         while let Some(Answer { packet_id, qos, reason }) = self.inbound.pop_answered() {
             if qos == Qos::AtMostOnce {
-                // Only a success shows that the earlier messages have reached the edges: a refusal may arrive ahead of
-                // their deliveries.
+                // The leader sends a successful response behind the deliveries of all earlier messages, so
+                // the next QoS 0 message may be relayed directly. A refusal may arrive ahead of those
+                // deliveries.
                 if !reason.is_error() && !self.inbound.has_messages() {
                     self.sequence.left_log();
                 }
@@ -271,7 +274,7 @@ fn check(publish: &Publish) -> Result<(), Reason> {
         return Err(Reason::PROTOCOL_ERROR);
     }
     check_topic(&publish.topic)?;
-    if !response_topic_is_a_topic(&publish.properties) {
+    if !is_response_topic_valid(&publish.properties) {
         return Err(Reason::PROTOCOL_ERROR);
     }
     Ok(())
@@ -281,8 +284,9 @@ fn check_topic(topic: &str) -> Result<(), Reason> {
     filter::validate_topic(topic).map_err(|_| Reason::TOPIC_NAME_INVALID)
 }
 
-/// Like [`refusal`], but also reports a denied topic. If the app drops denied messages, the result is success, as in
-/// mosquitto, unless an MQTT 5 PUBACK or PUBREC can carry the refusal.
+/// Like [`refusal`], but also emits [`Action::PublishDenied`] for a denied topic. If the app is set to drop
+/// denied messages, the result is success, as in mosquitto. The exception is an MQTT 5 PUBLISH with QoS 1 or
+/// 2, whose acknowledgement can report the refusal without closing the connection.
 #[inline]
 fn reported_refusal<M>(cx: &Context, publish: &Publish, out: &mut Vec<Action<M>>) -> Option<Reason> {
     refusal(cx, publish).map(|reason| report_denial(cx, publish, reason, out))
@@ -320,24 +324,25 @@ fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
         })
     } else if !properties_len_allowed(&publish.properties) {
         Some(Reason::QUOTA_EXCEEDED)
-    } else if !payload_is_what_it_says(&publish.properties, &publish.payload) {
+    } else if !payload_matches_format(&publish.properties, &publish.payload) {
         Some(Reason::PAYLOAD_FORMAT_INVALID)
     } else {
         None
     }
 }
 
-/// Checks the Response Topic: an invalid one would get a responder disconnected ([MQTT-3.3.2-14], [MQTT-4.7.3-1]).
-pub(super) fn response_topic_is_a_topic(properties: &MessageProperties) -> bool {
+/// Returns whether the Response Topic is absent or valid. A subscriber that replied to an invalid one would
+/// be disconnected ([MQTT-3.3.2-14], [MQTT-4.7.3-1]).
+pub(super) fn is_response_topic_valid(properties: &MessageProperties) -> bool {
     properties.response_topic.as_deref().is_none_or(|topic| filter::validate_topic(topic).is_ok())
 }
 
-/// Returns whether the payload is UTF-8 if its Payload Format Indicator says so.
-pub(super) fn payload_is_what_it_says(properties: &MessageProperties, payload: &[u8]) -> bool {
+pub(super) fn payload_matches_format(properties: &MessageProperties, payload: &[u8]) -> bool {
     properties.payload_is_utf8 != Some(true) || std::str::from_utf8(payload).is_ok()
 }
 
-/// Returns whether the properties fit their limit. User properties count their length fields, so empty ones count too.
+/// Returns whether the properties fit their size limit. Each user property counts 4 extra bytes for its
+/// length fields, which also bounds the number of empty ones.
 #[inline]
 pub(super) fn properties_len_allowed(properties: &MessageProperties) -> bool {
     let text = |s: &Option<String>| s.as_ref().map_or(0, String::len);

@@ -15,14 +15,15 @@ use crate::mqtt::{
 
 const RECALLED_TOPIC: &str = "$carillon/recalled";
 const SHOWN_TOPIC: &str = "$carillon/shown";
-/// The most bytes of a notice before its payload.
+/// The maximum size of a recall notice's PUBLISH, without its payload.
 const HEAD_LEN_MAX: usize = 8 + RECALLED_TOPIC.len();
 /// The most bytes of an id and its line break.
 const LINE_LEN_MAX: usize = 21;
 
 impl<M: MessageHandle> Session<M> {
-    /// Sends notices of recalls, if the terminal has asked for them. They ignore [`Moment::room`], because they must
-    /// not be dropped, so the caller has to close a connection whose output is over its bound.
+    /// Sends recall notices, if the terminal has requested them. A notice must not be dropped, so it is
+    /// written regardless of [`Moment::room`]. The caller must close the connection instead if its output is
+    /// over the limit.
     pub fn handle_recalls(&mut self, at: Moment, recalls: &[Recall], out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.extras == Extras::Metadata) else {
             return;

@@ -57,8 +57,9 @@ impl<M: MessageHandle> Live<M> {
         });
         if ends {
             return match share {
-                // The leader also ends an exchange whose push another member has. Unless that is recorded, a later
-                // connection might send the PUBLISH after all ([MQTT-4.3.3-6]).
+                // The leader also reports `Received`, without a commit, if it has given the push to another
+                // member. Commit the step before sending PUBREL. Otherwise a later connection might send the
+                // PUBLISH after the PUBREL ([MQTT-4.3.3-6]).
                 Some(_) => self.receive(packet_id, out),
                 None => out.push(pubrel(packet_id)),
             };

@@ -13,10 +13,10 @@ use crate::mqtt::{
     retained::Ask,
 };
 
-/// The `upto` that requests every retained message stored so far. Later ones arrive live.
+/// The value of [`Ask::upto`] that requests every retained message stored so far. The subscription receives
+/// later ones as they are published.
 pub(super) const UPTO_NOW: u64 = u64::MAX;
 
-/// The messages of a page, and the topic after which the next page begins.
 type Page<M> = (Vec<RetainedPublish<M>>, Option<String>);
 
 impl<M: MessageHandle> Session<M> {
@@ -46,10 +46,11 @@ impl<M: MessageHandle> Session<M> {
         let Some(asks) = &mut live.asks else { return };
         match result {
             Ok((mut messages, next)) => {
-                if let Some(ask) = asks.answered(request, next) {
+                if let Some(ask) = asks.handle_response(request, next) {
                     messages.retain(|kept| !asks.omits(&ask.filter, &kept.message.message().topic));
                     asks.unplaced = (keeps_order && !messages.is_empty()).then_some(after);
-                    // No Local does not apply to a bridge, which loses its own messages in a restart.
+                    // A bridge also gets the retained messages that it published itself, despite No Local,
+                    // because its broker may have lost them in a restart.
                     live.queue_retained(
                         &Ask { no_local: ask.no_local && !cx.is_bridge, ..ask },
                         after,

@@ -1,9 +1,12 @@
 //! Writes a new subscription's retained message before the live messages of its topic ([MQTT-4.6.0-5]).
 //!
-//! A live message waits in its place in the queue until the pages of every matching subscription have passed its topic,
-//! and each page is moved ahead of it. Live messages thus keep their order and their bounds. They stop waiting when
-//! there is no leader to ask, or when the queue fills up, because a late retained message is better than a lost live
-//! one.
+//! A *live message* is one that a subscription receives as it is published. It waits in its place in the
+//! queue until no matching subscription can get a retained message for its topic any more. Each page of
+//! retained messages that arrives meanwhile is moved ahead of it. Live messages thus keep their order, and
+//! stay within the queue's bounds.
+//!
+//! Live messages stop waiting when there is no leader to ask, or when the queue fills up, because a late
+//! retained message is better than a lost live one.
 
 use cluster_proto::Message;
 
@@ -11,9 +14,10 @@ use super::Live;
 use crate::mqtt::{action::MessageHandle, deliveries::Waiting, held::Subscriptions, retained::Asks};
 
 impl<M: MessageHandle> Live<M> {
-    /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8, from which
-    /// pages have a position among the pushes. A resumed session learns the level only with its first packet, but
-    /// resumed retained messages also imply level 8.
+    /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8,
+    /// where the leader reports which push each page follows. `is_supported` is set only with the first
+    /// packet after CONNECT. Until then, `has_resumed_retained` stands in for it, because lower levels do not
+    /// record undelivered retained messages.
     pub(super) fn keeps_retained_first(&self) -> bool {
         self.sequence.is_supported || self.has_resumed_retained
     }
@@ -62,9 +66,10 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Returns whether a queued live message waits for a retained one. `behind` counts the retained messages that are
-/// queued behind it. Once those have their final place, the live message must not wait, because the next page is
-/// requested only when they are written.
+/// Returns whether a queued live message waits for a retained one. `behind` is the number of retained
+/// messages that are queued behind it. If those have already been moved as far forward as they may, the live
+/// message does not wait. It would wait forever, because the next page is requested only after they are
+/// written.
 #[inline(never)]
 pub(super) fn is_held<M: MessageHandle>(
     asks: &Asks,

@@ -1,11 +1,11 @@
 //! Pulls the ordinary pushes from the start again, to find those that quiet hours held while later ones were delivered.
 //!
-//! No push is written twice: the session passes over those that it still has, and pulls only when its receipts for the
-//! others are committed.
+//! No push is written twice. The session skips the pushes that are still in its queue or window. For those
+//! that it has finished, it waits for the commit of their receipts before it pulls.
 
 use cluster_proto::PushId;
 
-use super::{Session, live::Skipped};
+use super::{Session, live::AwaitedReceipts};
 use crate::mqtt::action::{Action, MessageHandle, Moment};
 
 impl<M: MessageHandle> Session<M> {
@@ -15,7 +15,7 @@ impl<M: MessageHandle> Session<M> {
         if live.deliveries.rewind() {
             let request = live.requests.next();
             let first = live.skipped.as_ref().map_or(PushId(u64::MAX), |skipped| skipped.first);
-            live.skipped = Some(Box::new(Skipped { request, first, delays_pull: true }));
+            live.skipped = Some(Box::new(AwaitedReceipts { request, first, delays_pull: true }));
             out.push(Action::AwaitReceipts(request));
         }
         live.flush(cx, at, out);

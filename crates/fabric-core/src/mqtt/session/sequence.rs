@@ -4,19 +4,21 @@ use cluster_proto::Qos;
 
 use crate::mqtt::packet::Publish;
 
-/// The most consecutive QoS 0 messages that go through the log only to stay behind an earlier message. The next one
-/// waits for their responses, and is then relayed directly.
+/// The maximum number of consecutive QoS 0 messages that go through the log only to stay behind an earlier
+/// message. The next QoS 0 message waits until those are committed, and is then relayed directly. Without
+/// this limit, a steady publisher would never leave the slower route.
 const FOLLOWERS_MAX: u8 = 32;
 
-/// The state that decides the route of a connection's next QoS 0 message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sequence {
-    /// The cluster can relay QoS 0 messages through the log.
+    /// Whether the cluster's level is high enough to relay QoS 0 messages through the log.
     pub(super) is_supported: bool,
-    /// A message in the log may not have reached the subscribers' edges yet. Only the response to a QoS 0 message
-    /// proves that it has, because that response travels behind the deliveries.
+    /// Whether a message that went through the log may not have reached its subscribers' edges yet. Only the
+    /// leader's response to a logged QoS 0 message clears this, because only that response is sent behind the
+    /// deliveries.
     is_in_log: bool,
-    /// A link was lost while messages were in the log, so their responses may arrive ahead of their deliveries.
+    /// Whether a link was lost while messages waited for their commit. Their responses may then arrive ahead
+    /// of their deliveries, so `is_in_log` stays set for one more QoS 0 message.
     is_interrupted: bool,
     followers: u8,
     /// Whether the edge is near its limit of uncommitted messages.
@@ -24,7 +26,8 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    /// Returns whether a QoS 0 message goes through the log. A retained one does, to order it with new subscriptions.
+    /// Returns whether a QoS 0 message goes through the log. A message with the RETAIN flag does even without
+    /// earlier messages, so that the log orders it relative to new subscriptions.
     pub(super) fn takes_log(&mut self, retain: bool) -> bool {
         let takes_log = self.is_supported && (retain || self.is_in_log);
         if takes_log {
@@ -47,8 +50,8 @@ impl Sequence {
         self.is_interrupted = true;
     }
 
-    /// Returns whether a message must wait until the connection's earlier ones are answered.
-    pub(super) fn puts_off(self, publish: &Publish) -> bool {
+    /// Returns whether a PUBLISH must wait until the leader has responded to the connection's earlier ones.
+    pub(super) fn must_defer(self, publish: &Publish) -> bool {
         self.is_lane_full
             || (self.followers >= FOLLOWERS_MAX && publish.qos == Qos::AtMostOnce && !publish.retain)
     }

@@ -1,14 +1,15 @@
 //! Keeps the order of deliveries around a push that is dropped because the rules deny it or it is too large (I12).
 //!
-//! If the edge is lost before that drop is committed, the push is still owed, and the next connection may be able to
-//! take it. So later pushes wait for the commit.
+//! Later pushes wait until the receipt of the drop is committed. If the edge were lost before that, the
+//! dropped push would still be owed. The next connection might be allowed to receive it, and would get it
+//! after the later pushes.
 
 use cluster_proto::{DropReason, EdgeMs, Outcome, PushId, PushKind};
 
 use super::{
     Context, Live,
-    flush::{is_ruled_out, len_min},
-    live::Skipped,
+    flush::{is_forbidden, len_min},
+    live::AwaitedReceipts,
     live::push_receipt,
 };
 use crate::mqtt::{
@@ -17,15 +18,14 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Live<M> {
-    /// Returns whether a push has to wait for the commit of an earlier one's drop.
     #[inline]
     pub(super) fn awaits_drop(&self, waiting: &Waiting<M>) -> bool {
         let push = waiting.queued.head.id();
         self.skipped.as_ref().is_some_and(|skipped| skipped.first < push && !push.is_retained())
     }
 
-    /// Reports as dropped a push for the terminal itself that has left the queue. If a later connection could still be
-    /// owed the push, later pushes wait for the commit of that receipt.
+    /// Emits the `Dropped` receipt for a push that has left the queue and is not for a share. If a later
+    /// connection could still be owed the push, later pushes wait for the commit of that receipt.
     #[cold]
     pub(super) fn skip(
         &mut self,
@@ -36,11 +36,13 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) {
         push_receipt(push, None, Outcome::Dropped(reason), out);
-        // A topic push ends with its session.
-        if push.is_retained() || (kind == PushKind::Topic && !self.is_recorded()) {
+        // No commit is awaited for a retained message, which has no receipt, or for a topic push of a
+        // non-persistent session, which no later connection is owed.
+        if push.is_retained() || (kind == PushKind::Topic && !self.is_persistent()) {
             return;
         }
-        // One commit covers all queued pushes that would be dropped in their turn.
+        // Also drop the queued pushes that would be dropped in their turn, so that one commit covers them
+        // all.
         let doomed: Vec<_> = (self.deliveries.queue.iter())
             .filter(|waiting| !waiting.is_expired(now_ms))
             .filter_map(|waiting| Some((waiting.queued.head.id(), self.reason_to_skip(cx, waiting)?)))
@@ -52,7 +54,8 @@ impl<M: MessageHandle> Live<M> {
             first = first.min(push);
         }
         let request = self.requests.next();
-        self.skipped = Some(Box::new(Skipped { request, first, delays_pull: self.is_pull_delayed() }));
+        self.skipped =
+            Some(Box::new(AwaitedReceipts { request, first, delays_pull: self.is_pull_delayed() }));
         out.push(Action::AwaitReceipts(request));
     }
 
@@ -60,7 +63,7 @@ impl<M: MessageHandle> Live<M> {
         let is_plain =
             waiting.origin == Origin::Push && waiting.packet_id.is_none() && waiting.share().is_none();
         let message = waiting.queued.message.as_ref().filter(|_| is_plain && !cx.awaits_permissions)?;
-        if is_ruled_out(cx, message.message(), waiting.queued.marked) {
+        if is_forbidden(cx, message.message(), waiting.queued.marked) {
             return Some(DropReason::Refused);
         }
         // By the time the push is written, a Topic Alias may replace its topic.

@@ -36,15 +36,17 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Returns whether the pushes that arrive now may have been dispatched before the leader knew this connection. The
-    /// leader could not say then whether the terminal is in their audience, so it must get no best-effort copy.
+    /// Returns whether the session's first best-effort subscription still waits for the leader's
+    /// confirmation. If so, the caller must give the session no best-effort copy of a push. The leader may
+    /// have dispatched the push before it knew this connection, and so without listing the terminal as a
+    /// target even if it is in the audience. The terminal would then get the push twice.
     pub fn awaits_first_confirmation(&self) -> bool {
         self.live().is_some_and(|live| live.is_first_confirmed == Some(false))
     }
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// Handles a SUBSCRIBE. For `follows`, see [`super::pending::PutOff::Subscribe`].
+    /// Handles a SUBSCRIBE. For `follows`, see [`super::pending::Deferred::Subscribe`].
     pub(super) fn handle_subscribe(
         &mut self,
         cx: &Context,
@@ -164,7 +166,8 @@ impl<M: MessageHandle> Live<M> {
         let adds = adding.filters.contains(&*filter) || self.adds(&filter);
         let count = self.places_taken() + adding.new;
         let most = cx.subscriptions_max as usize;
-        // A repeated filter does not count as a further subscription, but it costs the leader time.
+        // A filter that is repeated in one packet adds no subscription, but it costs the leader time, so
+        // repetitions have a limit too.
         let repeats_too_often = adding.held.len() - adding.filters.len() >= most;
         if (held.is_none() && !adds && count >= most) || repeats_too_often {
             return Ok(Err(Reason::QUOTA_EXCEEDED));
@@ -174,7 +177,8 @@ impl<M: MessageHandle> Live<M> {
         Ok(Ok(ActiveSubscription::new(filter, qos, options, best_effort)))
     }
 
-    /// Returns whether a subscription can be best effort. No Local needs a terminal number, which replication assigns.
+    /// Returns whether a subscription can be best effort. No Local recognises the terminal's own messages by
+    /// its number. A client without a number gets one only when a subscription is replicated.
     fn may_be_best_effort(&self, qos: Qos, options: SubscriptionOptions) -> bool {
         qos == Qos::AtMostOnce && self.session_expiry_s == 0 && !(options.no_local && self.no.is_none())
     }
@@ -277,7 +281,7 @@ impl<M: MessageHandle> Live<M> {
                     .adding()
                     .is_some_and(|adding| adding.held.iter().any(|(_, held)| is_forbidden(held)))
                 {
-                    self.give_up_forbidden(cx, out);
+                    self.remove_forbidden(cx, out);
                 }
             }
             // An MQTT 3.1.1 UNSUBACK cannot report a failure, so close instead.
@@ -290,7 +294,7 @@ impl<M: MessageHandle> Live<M> {
             }
         }
         self.decide_early(&pending, after, out);
-        out.push(Action::Send(pending.answered()));
+        out.push(Action::Send(pending.into_ack()));
         self.flush(cx, at, out);
         Ok(())
     }
@@ -308,7 +312,7 @@ impl<M: MessageHandle> Live<M> {
 
     /// Removes the subscriptions and discards the will that the permissions forbid. A resumed session or a new
     /// credential may permit less than when they were accepted. MQTT has no packet to notify the terminal.
-    pub(super) fn give_up_forbidden(&mut self, cx: &Context, out: &mut Vec<Action<M>>) {
+    pub(super) fn remove_forbidden(&mut self, cx: &Context, out: &mut Vec<Action<M>>) {
         let Some(grant) = &cx.grant else { return };
         if cx.will_topic.as_ref().is_some_and(|topic| !grant.permissions.may_publish(topic)) {
             self.will = WillFate::Discard;
@@ -324,9 +328,11 @@ impl<M: MessageHandle> Live<M> {
         self.request_removal(replicated, out);
     }
 
-    /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request fails, the
-    /// next connection repeats it. The filters of a pending SUBSCRIBE are checked again on its response instead,
-    /// because they may be allowed by then, and this request would undo that SUBSCRIBE.
+    /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request
+    /// fails, the next connection repeats it.
+    ///
+    /// A filter that a pending SUBSCRIBE adds again is left out, and checked when that SUBSCRIBE completes.
+    /// The filter may be allowed again by then, and this request would have undone the new subscription.
     fn request_removal(&mut self, forbidden: Vec<ActiveSubscription>, out: &mut Vec<Action<M>>) {
         let mut filters = Vec::new();
         for held in forbidden {
@@ -348,7 +354,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Puts a subscription into effect. Messages from the log position `index` on reach it live.
+    /// Puts a subscription into effect, and schedules the retained messages that were stored up to the log
+    /// position `index`.
     fn hold(&mut self, held: ActiveSubscription, index: u64, out: &mut Vec<Action<M>>) {
         let existed = self.subscriptions.hold(held.clone(), out);
         self.want_retained(&held, existed, index);

@@ -9,7 +9,8 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
-    /// Handles the response to [`Action::FetchValues`]. `fill` returns a copy of the message that is no template.
+    /// Handles the response to [`Action::FetchValues`]. `fill` returns a copy of the template with the
+    /// terminal's values filled in.
     pub fn handle_values(
         &mut self,
         at: Moment,

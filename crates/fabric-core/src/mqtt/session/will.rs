@@ -2,7 +2,7 @@
 
 use cluster_proto::{Message, PushKind, Will as StoredWill, limits::PAYLOAD_LEN_MAX};
 
-use super::publish::{payload_is_what_it_says, properties_len_allowed, response_topic_is_a_topic};
+use super::publish::{is_response_topic_valid, payload_matches_format, properties_len_allowed};
 use crate::{
     mqtt::{action::Grant, packet::Will, reason::Reason},
     subscriptions::filter,
@@ -13,7 +13,7 @@ pub(super) fn check(will: &Will) -> Result<(), Reason> {
     if filter::validate_topic(&will.topic).is_err() || filter::is_share_topic(&will.topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
     }
-    if !response_topic_is_a_topic(&will.properties) {
+    if !is_response_topic_valid(&will.properties) {
         return Err(Reason::PROTOCOL_ERROR);
     }
     if will.payload.len() > PAYLOAD_LEN_MAX {
@@ -22,13 +22,12 @@ pub(super) fn check(will: &Will) -> Result<(), Reason> {
     if !properties_len_allowed(&will.properties) {
         return Err(Reason::QUOTA_EXCEEDED);
     }
-    if !payload_is_what_it_says(&will.properties, &will.payload) {
+    if !payload_matches_format(&will.properties, &will.payload) {
         return Err(Reason::PAYLOAD_FORMAT_INVALID);
     }
     Ok(())
 }
 
-/// Returns whether the terminal may not publish to the will's topic.
 pub(super) fn is_denied(will: &Will, grant: &Grant) -> bool {
     filter::is_sys_topic(&will.topic)
         || filter::is_own_topic(&will.topic)
