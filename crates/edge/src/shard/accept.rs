@@ -28,7 +28,6 @@ const TOGETHER_MAX: usize = 64;
 /// The pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The threads that perform the handshakes for all shards.
 pub(crate) struct HandshakeThreads {
     handle: runtime::Handle,
     /// `None` only during `drop`.
@@ -48,14 +47,15 @@ impl HandshakeThreads {
 
 impl Drop for HandshakeThreads {
     fn drop(&mut self) {
-        // If the edge fails to start, this runs in a task, which must not wait for threads.
+        // If the edge fails to start, this is dropped inside an async task, where waiting for the runtime's
+        // threads would panic.
         if let Some(runtime) = self.runtime.take_if(|_| runtime::Handle::try_current().is_ok()) {
             runtime.shutdown_background();
         }
     }
 }
 
-/// Dropping it closes the listeners.
+/// The listeners of one shard. Dropping this closes them.
 pub(super) struct Acceptor {
     /// The listener without handshakes. An edge has at most one listener of each kind.
     plain: Option<(TcpListener, Entrance)>,
@@ -104,7 +104,7 @@ impl Acceptor {
         self.due_at.map(|at| at.saturating_duration_since(Instant::now()))
     }
 
-    /// Calls `seat` with some of the connections that are ready for MQTT.
+    /// Calls `seat` with a bounded number of new connections that are ready for MQTT.
     pub(super) fn accept(&mut self, cx: &mut Context<'_>, mut seat: impl FnMut(Opened)) {
         received(&mut self.opened, cx, TOGETHER_MAX).for_each(&mut seat);
         let (Some((listener, entrance)), Some(Duration::ZERO)) = (&self.plain, self.due_in()) else { return };
@@ -124,7 +124,7 @@ impl Acceptor {
     }
 }
 
-/// Runs until the shard closes the channel.
+/// Accepts connections and starts their handshakes, until the shard closes the channel.
 async fn listen(listener: std::net::TcpListener, entrance: Entrance, to_shard: mpsc::Sender<Opened>) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,

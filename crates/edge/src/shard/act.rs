@@ -36,9 +36,10 @@ impl<T: Transport> Shard<T> {
         result
     }
 
-    /// Passes a QoS 0 PUBLISH to its session. A plain relay changes no output or deadline, so it skips `perform`.
+    /// Passes a QoS 0 PUBLISH to its session. If the only action is `Relay`, this skips `perform`: the
+    /// publisher's connection has no new output to write, and needs no new timer.
     #[inline]
-    pub(super) fn take_unanswered(&mut self, slot: u32, publish: Packet) {
+    pub(super) fn handle_qos_0_publish(&mut self, slot: u32, publish: Packet) {
         let at = self.moment(slot);
         let mut actions = self.take_actions();
         if let Some(connection) = self.connections.get_mut(slot as usize) {
@@ -161,8 +162,6 @@ impl<T: Transport> Shard<T> {
         self.stats.publishes_sent += 1;
     }
 
-    // ------------------------------------------------------------ CONNECT
-
     fn bind(&mut self, slot: u32, clean_start: bool, session_expiry_s: u32, will: Option<Box<Will>>) {
         let Some(conn) = self.conn_id(slot) else { return };
         let Some(connection) = self.connections.get(slot as usize) else { return };
@@ -188,8 +187,6 @@ impl<T: Transport> Shard<T> {
     pub(super) fn grant_of(&self, slot: u32) -> Option<&Grant> {
         self.connections.get(slot as usize)?.session.grant()
     }
-
-    // ------------------------------------------------------------ requests
 
     pub(super) fn ask(&mut self, slot: u32, build: impl FnOnce(ConnId, AppId, TerminalId) -> ToHub) {
         let Some(conn) = self.conn_id(slot) else { return };
@@ -243,7 +240,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Returns the log's key for an inbound exchange. That needs a terminal number, which persistent sessions have.
+    /// Returns the key under which the log records an inbound exchange, or `None` if the terminal has no
+    /// number. A persistent session always has one.
     pub(super) fn inbound(&self, slot: u32, packet_id: u16) -> Option<Inbound> {
         let connection = self.connections.get(slot as usize)?;
         Some(Inbound { no: connection.no?, bind_no: connection.bind_no, packet_id })
@@ -257,7 +255,8 @@ impl<T: Transport> Shard<T> {
         to_hub::add_before_bundle(&mut self.to_hub, ToHub::Step { conn, request, step });
     }
 
-    /// Logs the position of the unsent retained messages. The terminal's next connection waits for the commit.
+    /// Commits which retained messages the session has yet to receive. The terminal's next connection waits
+    /// for that commit.
     fn leave_retained(&mut self, slot: u32, rest: Vec<RetainedRest>) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         self.await_commit(slot);
@@ -265,15 +264,17 @@ impl<T: Transport> Shard<T> {
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
     }
 
-    /// Clears the stored position in the retained messages, because this connection moves past it and may never report
-    /// its own. The hub requests the first page after the commit.
+    /// Clears the record of undelivered retained messages, which this connection has resumed. If the edge
+    /// were lost before this connection replaced the record, the next one would receive those messages again.
+    /// The hub requests the first page only after the commit.
     pub(super) fn take_retained(&mut self, slot: u32) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         let left = Box::new(RetainedLeft { no, bind_no, rest: Vec::new() });
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
     }
 
-    /// Logs the will's new permission. The end of the connection waits for the commit, as it does for a message.
+    /// Commits whether the will may be published under the new credential. The end of the connection waits
+    /// for that commit, as it does for a published message.
     fn renew_will(&mut self, slot: u32, right: WillRight) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         self.await_commit(slot);
@@ -289,8 +290,6 @@ impl<T: Transport> Shard<T> {
         self.tell_hub(ToHub::Pull { no, epoch, after, max });
     }
 
-    // ------------------------------------------------------------ the index
-
     fn subscribed(&mut self, slot: u32, filter: &str, stage: Stage) {
         let Some(app) = self.grant_of(slot).map(|grant| grant.app) else { return };
         self.subscriptions.add(app, filter, slot, stage, &mut self.to_hub);
@@ -303,14 +302,13 @@ impl<T: Transport> Shard<T> {
         self.stats.subscriptions = self.subscriptions.count();
     }
 
-    // ------------------------------------------------------------ closing
-
     fn close(&mut self, slot: u32, close: Close) {
         let Close { cause, session_expiry_s, will, unacknowledged, .. } = close;
         self.counters.closed(cause);
         let has_messages_under_way = self.finish_publishing(slot, cause, will);
-        self.note_closed(slot, cause);
-        // Sent even without a binding, because the hub may have a pending `Bind`.
+        self.report_closed(slot, cause);
+        // `Closed` is sent even without a binding, because the hub may have a pending `Bind` for this
+        // connection.
         self.ask(slot, |conn, app, terminal| {
             ToHub::Closed(Box::new(ClosedPart {
                 conn,
@@ -345,13 +343,15 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Returns whether the end of the connection has to wait for its messages.
+    /// Returns whether the end of the connection must be ordered after its messages. That is the case if some
+    /// are uncommitted, or if its will or its terminal's next connection could overtake QoS 0 messages that
+    /// it has forwarded to other edges.
     fn finish_publishing(&mut self, slot: u32, cause: CloseCause, will: WillFate) -> bool {
         let Some(connection) = self.connections.get(slot as usize) else { return false };
         let is_followed = cause == CloseCause::Unbound(UnbindReason::TakenOver)
             || (will == WillFate::Publish && connection.session.has_will());
         let published = connection.published;
-        let waits = published.unanswered > 0 || (published.has_forwarded && is_followed);
+        let waits = published.uncommitted > 0 || (published.has_forwarded && is_followed);
         if waits {
             self.fence(slot);
         }

@@ -1,5 +1,6 @@
-//! Authenticates connections and sets their permissions: on the shard where that needs no waiting, and otherwise on the
-//! [login worker](crate::logins). Existing connections are checked again when the login policy changes.
+//! Authenticates connections and sets their permissions. The shard does that itself if it need not wait for
+//! anything, and otherwise asks the [login worker](crate::logins). Existing connections are checked again
+//! when the login policy changes.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -42,7 +43,7 @@ impl<T: Transport> Shard<T> {
         let now_ms = self.now_ms;
         let wall_s = self.wall_s;
         let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
-        self.note_claim(slot, &credentials, &own);
+        self.record_claim(slot, &credentials, &own);
         let Credentials { client_id, assigned_id, user_name, password } = credentials;
         let id = client_id.as_ref().unwrap_or(&assigned_id).as_str();
         let attempt = self.attempt(slot, &own, id, user_name, password);
@@ -68,7 +69,8 @@ impl<T: Transport> Shard<T> {
         self.decide(slot, Purpose::Renew, attempt, own);
     }
 
-    /// Returns the input for the login steps, or `None` if no step applies or the password is a cluster credential.
+    /// Returns the input for the login steps, or `None` if no step applies or the password is a credential of
+    /// this cluster. `own` is the result of the shard's own check of that credential.
     fn attempt(
         &self,
         slot: u32,
@@ -102,16 +104,18 @@ impl<T: Transport> Shard<T> {
         mut own: Result<Grant, AuthRefusal>,
     ) {
         let is_told = self.shared.logins.is_told();
-        // Checked after `is_told`, which implies that the cluster's TLS rules are in force. The terminal reconnects.
+        // Read `is_told` first: once the edge has the login policy, it also has the cluster's TLS rules. A
+        // terminal whose handshake used other rules is refused, and reconnects under the current ones.
         if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
         }
         let policy = self.shared.logins.policy();
-        // A bridge's id is reserved. For the login steps, the leader enforces that.
+        // No terminal may connect with the id of a bridge. For terminals that a login step admits, the leader
+        // checks that.
         let is_bridge = |grant: &Grant| {
             self.shared.bridge_ids.load().iter().any(|(app, id)| *app == grant.app && *id == grant.terminal)
         };
-        if policy.is_revoked(self.shown(slot)) {
+        if policy.is_revoked(self.certificate_of(slot)) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Denied(Denial::Revoked)));
         }
         if purpose == Purpose::Connect && own.as_ref().is_ok_and(is_bridge) {
@@ -151,7 +155,7 @@ impl<T: Transport> Shard<T> {
                 _ => {
                     let result = result.and_then(|grant| self.authenticator.still(&self.shared, grant));
                     if purpose == Purpose::Connect {
-                        self.note_attribution(conn.slot, &attribution, attempt.as_ref(), &result);
+                        self.record_attribution(conn.slot, &attribution, attempt.as_ref(), &result);
                     }
                     if self.is_traced && purpose == Purpose::Connect {
                         self.trace_decided(conn.slot, attribution, result.as_ref().err().copied());
@@ -213,16 +217,14 @@ impl<T: Transport> Shard<T> {
 
     /// Makes the grant expire no later than the connection's client certificate.
     fn within_certificate(&self, slot: u32, grant: Grant) -> Grant {
-        let left_s = self.shown(slot).map(|shown| (shown.until_s + 1).saturating_sub(self.wall_s));
+        let left_s = self.certificate_of(slot).map(|shown| (shown.until_s + 1).saturating_sub(self.wall_s));
         let ends_ms = left_s.map(|left_s| self.now_ms.saturating_add(left_s.saturating_mul(1_000)));
         Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
     }
 
-    pub(super) fn shown(&self, slot: u32) -> Option<&ClientCertificate> {
+    pub(super) fn certificate_of(&self, slot: u32) -> Option<&ClientCertificate> {
         self.connections.get(slot as usize)?.socket.certificate()
     }
-
-    // ------------------------------------------------------------ existing connections
 
     pub(super) fn logins_changed(&mut self, apps_with_new_rules: &HashSet<AppId>) {
         let policy = self.shared.logins.policy();
@@ -230,7 +232,7 @@ impl<T: Transport> Shard<T> {
             let Some(grant) = self.grant_of(slot) else { continue };
             let has_lost_step =
                 grant.login.as_ref().is_some_and(|login| policy.chain.ids().all(|id| id != login.step));
-            if has_lost_step || policy.is_revoked(self.shown(slot)) {
+            if has_lost_step || policy.is_revoked(self.certificate_of(slot)) {
                 self.close_revoked(slot);
             } else if apps_with_new_rules.contains(&grant.app) && grant.permissions.follows_rules() {
                 self.with_session(slot, |session, _, _| session.await_permissions());
@@ -251,14 +253,16 @@ impl<T: Transport> Shard<T> {
         self.conclude(slot, Purpose::Rules, Ok(grant));
     }
 
-    /// Reloads the terminal's attributes at the next tick. Called where the connection may have missed a change.
+    /// Schedules a reload of the terminal's tags and alias, if its ACL rules depend on them. Called whenever
+    /// the connection may have missed a change of them.
     pub(super) fn recheck_attributes(&mut self, slot: u32) {
         if self.grant_of(slot).is_some_and(|grant| self.shared.logins.policy().needs_attributes(grant)) {
             self.pending_acl.slots.insert(slot);
         }
     }
 
-    /// Closes the connections of the users with these serials, or of all users if `serials` is `None`.
+    /// Closes the connections that logged in as one of the stored users in `serials`, or as any stored user
+    /// if it is `None`.
     pub(super) fn users_voided(&mut self, serials: Option<&HashSet<u64>>) {
         for slot in self.slots() {
             let serial = self.grant_of(slot).and_then(|grant| grant.login.as_ref()?.serial);

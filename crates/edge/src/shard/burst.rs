@@ -6,8 +6,9 @@ use fabric_core::mqtt::MessageHandle as _;
 use super::TRANSIENT_ROOM;
 use crate::messages::Untracked;
 
-/// The maximum number of messages in a burst: about as many small messages as one read returns. That is because only
-/// the last burst of a batch is written through one reused buffer, while an earlier one needs a buffer per subscriber.
+/// The maximum number of messages in a burst. It is about as many small messages as one read returns, so that
+/// one read usually makes one burst. That saves memory: the last burst of a batch is written to all
+/// subscribers through one reused buffer, while each earlier burst needs a buffer per subscriber.
 const LEN_MAX: usize = 512;
 /// The maximum total payload size, so that a burst fits into the output of a terminal that keeps up.
 const BYTES_MAX: usize = TRANSIENT_ROOM;

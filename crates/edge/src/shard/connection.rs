@@ -22,7 +22,8 @@ pub(crate) struct Connection<T> {
     /// Bytes received but not decoded: an incomplete packet, or packets that have to wait. Never an empty buffer.
     pub(super) unread: Option<Box<BytesMut>>,
     pub(super) out: OutBuffer,
-    /// The rate limit state. Allocated at the first rate-limited PUBLISH or the first large packet.
+    /// The state of the rate limits. Allocated at the first large packet, or at the first PUBLISH while a
+    /// limit is set.
     pub(super) meter: Option<Box<Meter>>,
     /// Whether the connection is included in `Stats::connected`.
     pub(super) counted: bool,
@@ -30,13 +31,16 @@ pub(crate) struct Connection<T> {
     pub(super) blocked: bool,
     /// Whether the last write left output unwritten.
     pub(super) is_behind: bool,
-    /// The time up to which the output has been written at the minimum rate or faster.
+    /// The time of the last progress in writing. While the socket is full, it advances only in proportion to
+    /// the bytes written: see [`fabric_core::mqtt::credit`].
     pub(super) progress_ms: EdgeMs,
     /// Whether packets in `unread` wait for the output to shrink.
     pub(super) is_paused_by_output: bool,
-    /// Whether a tick has found the connection stalled since its last regular read.
+    /// Whether decoding was paused at a tick, other than by a rate limit or a full output, and there has been
+    /// no regular read since.
     pub(super) has_stalled_long: bool,
-    /// The number of reads left before the connection is closed. They ignore the rate limit and a full output.
+    /// Set once the connection is about to be closed: how many more reads it gets. Those reads ignore the
+    /// rate limit and a full output. See [`super::last_packets`].
     pub(super) last_reads: Option<u8>,
     pub(super) published: Published,
     /// Whether a write has failed. Nothing more is written, and the connection ends once its input has been read.
@@ -53,7 +57,6 @@ pub(crate) struct Connection<T> {
     pub(super) armed_ms: EdgeMs,
 }
 
-/// What a socket is ready for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ready {
     Read,
@@ -61,8 +64,9 @@ pub(super) enum Ready {
 }
 
 impl<T: Transport> Connection<T> {
-    /// Returns whether the socket should be read. While packets wait for the leader, the rate limit or a full output,
-    /// it is not, so TCP flow control slows the terminal down. A closing connection is read only to detect its end.
+    /// Returns whether the socket should be read. It is not read while packets wait for the leader, for the
+    /// rate limit or for a full output, so that TCP flow control slows the terminal down. A closing
+    /// connection is read only to detect its end.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
@@ -75,7 +79,8 @@ impl<T: Transport> Connection<T> {
             && self.session.may_read()
     }
 
-    /// A large payload does not count, so the terminal's pings and acknowledgements are read while it is written.
+    /// Returns whether so much output waits that reading pauses. A large payload does not count, so that the
+    /// terminal's pings and acknowledgements are still read while it is written.
     pub(super) fn is_output_full(&self) -> bool {
         self.out.tail_len() >= OUT_PAUSE
     }
@@ -85,7 +90,8 @@ impl<T: Transport> Connection<T> {
         !self.may_decode() && self.session.is_live()
     }
 
-    /// Returns whether acknowledgements may have arrived behind packets that were already waiting at a tick.
+    /// Returns whether a stalled connection should be searched for acknowledgements: it has been stalled
+    /// since a tick, it has pushes in flight, and more bytes have arrived.
     pub(super) fn may_have_acknowledged(&self) -> bool {
         self.has_stalled_long
             && self.is_stalled()

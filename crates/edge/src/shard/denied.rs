@@ -4,7 +4,8 @@
 use super::{Shard, Transport};
 
 impl<T: Transport> Shard<T> {
-    /// Gives every connection the present setting of its app. New connections get it when they are authenticated.
+    /// Tells every session whether its app now drops denied messages. New connections are told when they are
+    /// authenticated.
     pub(super) fn follow_dropping_apps(&mut self) {
         for connection in self.connections.values_mut() {
             let drops =

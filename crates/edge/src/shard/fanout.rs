@@ -24,7 +24,8 @@ impl<T: Transport> Shard<T> {
     /// the inbox while the process was paused.
     pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
         if link != self.linked.no {
-            // Otherwise a later link is live, and its Resume has covered the delivery.
+            // The delivery belongs to an old link. If a newer link is ready, the edge's resume has already
+            // told the leader what is missing. If not, the sessions must learn that they miss the delivery.
             if self.linked.no == LinkNo::default() {
                 self.discard(&delivery);
             }
@@ -56,7 +57,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Notifies the sessions that miss a delivery. QoS 0 messages need no lease, and would otherwise overtake it.
+    /// Tells the target sessions that they have missed a delivery. QoS 0 messages are written even without a
+    /// lease, and would otherwise overtake the missed pushes.
     #[cold]
     fn discard(&mut self, delivery: &ShardDelivery) {
         match delivery {
@@ -118,7 +120,7 @@ impl<T: Transport> Shard<T> {
     fn deliver_bundle(&mut self, times: BundleTimes, parts: &Bundle<DirectPart>) {
         let stamp = || Some(Stamp::new(times.accepted_ms, None));
         let mut next_ids = parts.heads().skip(1).map(|part| part.head.id());
-        // The message of the previous head, if this one is for the same push.
+        // The message of the previous entry, if this entry is the same push for another terminal.
         let mut previous: Option<Outgoing> = None;
         for (&DirectPart { head, expires_in_log, target, marked, best_effort }, encoded) in parts.iter() {
             let slot = target.and_then(|no| self.linked.slot_of(no));
@@ -205,7 +207,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Delivers a push of a shared subscription. The session returns the push to the leader if it cannot take it.
+    /// Delivers a push to one member of a share. If the member is gone or cannot queue the push, a receipt
+    /// gives it back to the leader.
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
         let Some(slot) = self.linked.slot_of(member) else {
             let Some(shared) = queued.shared else { return };
@@ -241,8 +244,6 @@ impl<T: Transport> Shard<T> {
             self.with_session(slot, |session, at, out| session.reclaim(at, push, share, assignment, out));
         }
     }
-
-    // ------------------------------------------------------------ payloads
 
     pub(super) fn await_payload(&mut self, push: PushId, slot: u32) {
         let Some(serial) = self.connections.get(slot as usize).map(|connection| connection.serial) else {

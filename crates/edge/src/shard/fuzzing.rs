@@ -1,4 +1,5 @@
-//! Gives the fuzz targets access to what an edge reads before MQTT.
+//! Exposes the parsers that run before MQTT to the fuzz targets: the PROXY header, the WebSocket handshake
+//! and WebSocket frames.
 
 use std::net::SocketAddr;
 
@@ -11,7 +12,6 @@ use super::{
 
 const FRAME_LEN_MAX: u64 = 64 * 1024;
 
-/// The result of reading WebSocket frames.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub payload: Result<Vec<u8>, String>,
@@ -25,7 +25,6 @@ pub fn handshake(data: &[u8], piece_len: usize) -> Option<Result<Vec<u8>, Vec<u8
     Some(data.chunks(piece_len).find_map(|piece| request.push(piece))?.map_err(|refused| refused.response()))
 }
 
-/// Reads WebSocket frames in pieces.
 pub fn frames(data: &[u8], piece_len: usize) -> Outcome {
     let mut socket = WebSocket::new(FRAME_LEN_MAX);
     let mut replies = Vec::new();
@@ -38,7 +37,6 @@ pub fn frames(data: &[u8], piece_len: usize) -> Outcome {
     Outcome { payload, replies, has_ended: socket.has_ended() }
 }
 
-/// Reads a PROXY header, and returns the client's address.
 pub async fn proxy_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, String> {
     proxy::read(stream).await.map_err(|error| error.to_string())
 }

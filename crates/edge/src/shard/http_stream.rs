@@ -58,7 +58,7 @@ impl AsyncRead for HttpStream<'_> {
 impl AsyncWrite for HttpStream<'_> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if bytes.is_empty() {
-            // TLS would report this as a full buffer.
+            // `write_tls` would mistake an empty write for a full buffer.
             return Poll::Ready(Ok(0));
         }
         self.poll(cx, TcpStream::poll_write_ready, |it| it.stream.try_write(&[], bytes))

@@ -1,4 +1,5 @@
-//! Handles the messages that a shard receives from the hub and from other shards.
+//! Handles the messages in a shard's inbox: the channel on which it hears from the hub and from other shards.
+//! This is unrelated to the HTTP inbox in [`crate::inbox`].
 
 use cluster_proto::{
     AppId, Feature, PushId, TerminalId, TerminalNo,
@@ -74,7 +75,9 @@ impl<T: Transport> Shard<T> {
             }
             ToShard::Close(conn, cause) => {
                 if self.connection(conn.slot, conn.serial).is_some() {
-                    // Not for a revocation or deletion, which must also stop the messages before the DISCONNECT.
+                    // After a kick, a DISCONNECT that has already arrived still discards the will. After a
+                    // revocation or deletion nothing more is read, because the messages before the DISCONNECT
+                    // must not be published.
                     if cause == CloseCause::Unbound(UnbindReason::Kicked) {
                         self.handle_waiting_disconnect(conn.slot);
                     }
@@ -104,8 +107,6 @@ impl<T: Transport> Shard<T> {
         }
         Flow::Continue
     }
-
-    // ------------------------------------------------------------ responses
 
     fn bound(&mut self, conn: ConnId, result: Result<Box<BoundPart>, RefuseReason>) {
         let packet_len_max = self.linked.shared.packet_len_max();
@@ -147,7 +148,7 @@ impl<T: Transport> Shard<T> {
             connection.counted = true;
             self.stats.connected += 1;
             self.stats.connects += 1;
-            self.note_accepted(conn.slot);
+            self.report_accepted(conn.slot);
             self.recheck_attributes(conn.slot);
             if !retained.is_empty() && self.linked.shared.cluster_has(Feature::RetainedRedelivery) {
                 self.take_retained(conn.slot);
@@ -183,7 +184,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Returns whether the connection is still open.
+    /// Stores the terminal's number, and returns `true`, if the connection is still open.
     fn set_number(&mut self, conn: ConnId, no: TerminalNo) -> bool {
         let connection = self.connection(conn.slot, conn.serial).filter(|it| it.closing_until_ms.is_none());
         let Some(connection) = connection else { return false };
@@ -194,7 +195,7 @@ impl<T: Transport> Shard<T> {
 
     fn will_renewed(&mut self, conn: ConnId) {
         if let Some(connection) = self.connection(conn.slot, conn.serial) {
-            connection.published.unanswered = connection.published.unanswered.saturating_sub(1);
+            connection.published.uncommitted = connection.published.uncommitted.saturating_sub(1);
             self.with_session(conn.slot, |session, _, out| session.handle_will_renewed(out));
         }
     }
@@ -230,7 +231,7 @@ impl<T: Transport> Shard<T> {
             let ((conn, _), _) = of_conn[0];
             for &((_, request), result) in of_conn {
                 let Some(connection) = self.connection(conn.slot, conn.serial) else { break };
-                connection.published.unanswered = connection.published.unanswered.saturating_sub(1);
+                connection.published.uncommitted = connection.published.uncommitted.saturating_sub(1);
                 self.with_session(conn.slot, |session, at, out| {
                     session.handle_published(at, request, result, out)
                 });
@@ -243,8 +244,6 @@ impl<T: Transport> Shard<T> {
             }
         }
     }
-
-    // ------------------------------------------------------------ the link
 
     fn report(&mut self, link: LinkNo) {
         self.slots().into_iter().for_each(|slot| self.notice_hang_up(slot));
@@ -301,21 +300,19 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             let session = &mut self.connections[slot as usize].session;
             session.link_lost();
-            // QoS 0 messages no longer wait for retained ones.
+            // Without a link, QoS 0 messages stop waiting for retained messages, so some may be writable now.
             if session.has_waiting() {
                 self.deliver_queued_without_lease(slot);
             }
         }
     }
 
-    // ------------------------------------------------------------ closing
-
     fn close_all(&mut self, cause: CloseCause) {
         for slot in self.slots() {
             self.with_session(slot, |session, _, out| session.close(cause, out));
         }
         self.linked.forget_waiting();
-        // This follows the `Closed` message of every connection.
+        // The hub receives this after the `Closed` message of every connection.
         self.tell_hub(ToHub::AllClosed);
     }
 

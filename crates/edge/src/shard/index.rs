@@ -16,7 +16,8 @@ pub(crate) struct Index {
     best_effort: u64,
 }
 
-/// The slots of a filter's subscribers. A slot appears twice only while two of its SUBSCRIBEs are being committed.
+/// The slots of a filter's subscribers. A slot appears twice only while its connection has two pending
+/// SUBSCRIBE packets with the filter.
 #[derive(Debug, Default)]
 enum Subscribers {
     #[default]
@@ -141,7 +142,6 @@ impl Subscribers {
         }
     }
 
-    /// Returns whether the connection was a subscriber.
     fn remove(&mut self, slot: u32, best_effort: bool) -> bool {
         let Some(at) = self.list(best_effort).iter().position(|other| *other == slot) else { return false };
         match self {

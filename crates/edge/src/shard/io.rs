@@ -18,9 +18,6 @@ const READS_MAX: usize = 4;
 const ROUNDS_MAX: usize = 8;
 
 impl<T: Transport> Shard<T> {
-    // ------------------------------------------------------------ reading
-
-    /// Serves some of the connections in the ready list.
     pub(crate) fn serve_ready(&mut self, now: Now) {
         let mut slots = std::mem::take(&mut self.spare_ready);
         self.ready.take(SERVED_TOGETHER_MAX, &mut slots);
@@ -136,7 +133,8 @@ impl<T: Transport> Shard<T> {
                 BytesMut::from(&buffer[..])
             }));
         }
-        // A deferred packet causes no action, so `perform` has not set the timer.
+        // A stalled connection is checked at every tick. Set the timer here, because a packet that the
+        // session defers causes no action, and so no call of `perform`.
         if connection.is_stalled() {
             self.arm(slot);
         }
@@ -165,21 +163,21 @@ impl<T: Transport> Shard<T> {
                 if self.is_traced {
                     self.trace_packet(slot, &packet);
                 }
-                let mut is_answered = true;
+                let mut may_have_response = true;
                 if let Packet::Publish(publish) = &packet {
-                    is_answered = publish.qos != Qos::AtMostOnce;
+                    may_have_response = publish.qos != Qos::AtMostOnce;
                     self.stats.publishes_received += 1;
                     self.meter(slot, before - buffer.len());
                     self.end_arrival(slot, before - buffer.len());
                 } else if let Packet::Subscribe(_) = &packet {
                     self.prepare_subscribe(slot);
                 }
-                if is_answered {
+                if may_have_response {
                     // The response must follow the QoS 0 messages that were published before this packet.
                     self.deliver_burst();
                     self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
                 } else {
-                    self.take_unanswered(slot, packet);
+                    self.handle_qos_0_publish(slot, packet);
                 }
                 true
             }
@@ -214,7 +212,8 @@ impl<T: Transport> Shard<T> {
         self.stats.packets_received += count as u64;
     }
 
-    /// The quota of the app and the state of the link may have changed since the connection's last SUBSCRIBE.
+    /// Gives the session its app's subscription quota, and tells it whether a leader can confirm filters.
+    /// Both may have changed since the connection's last SUBSCRIBE.
     fn prepare_subscribe(&mut self, slot: u32) {
         if let Some(connection) = self.connections.get_mut(slot as usize)
             && let Some(app) = connection.session.grant().map(|grant| grant.app)
@@ -243,9 +242,12 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Checks whether a terminal whose CONNECT has outlived a link has closed its connection. If the next leader bound
-    /// that connection, it would take over the terminal's newer one, and the will would be published twice. Other
-    /// connections are not read before CONNACK, because a terminal may half-close and still be reading.
+    /// Checks whether a terminal that waited for CONNACK while the link was lost has closed its connection.
+    /// If the next leader bound that dead connection, it would take over the terminal's newer one, and the
+    /// will would be published twice.
+    ///
+    /// Other connections are not read before CONNACK, because a terminal may shut down its sending half and
+    /// still wait for the response.
     pub(super) fn notice_hang_up(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_binding())
         else {
@@ -264,8 +266,6 @@ impl<T: Transport> Shard<T> {
         }
         self.remove(slot);
     }
-
-    // ------------------------------------------------------------ writing
 
     pub(super) fn mark_dirty(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
@@ -298,7 +298,6 @@ impl<T: Transport> Shard<T> {
         self.counters.tell();
     }
 
-    /// Writes a connection's output, if it is dirty.
     pub(super) fn write(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !std::mem::take(&mut connection.dirty) {
@@ -335,7 +334,8 @@ impl<T: Transport> Shard<T> {
         self.stats.bytes_sent += count as u64;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.is_behind {
-            // The socket was full, so the terminal has read at least this many bytes.
+            // The socket was full, and has room only because the terminal has read. That counts as a sign of
+            // life.
             connection.session.handle_progress(self.now_ms, count);
             connection.progress_ms = credit(connection.progress_ms, self.now_ms, count);
         } else {
@@ -344,14 +344,14 @@ impl<T: Transport> Shard<T> {
         connection.blocked = written == Written::Blocked;
         connection.is_behind = connection.wants_write();
         let had_paused = connection.out.len() + count >= OUT_PAUSE && !connection.is_output_full();
-        self.wrote(slot);
+        self.after_write(slot);
         if had_paused && self.connections.get(slot as usize).is_some() {
             // Packets in `unread` may have been waiting for the output to shrink.
             self.ready.push(slot);
         }
     }
 
-    fn wrote(&mut self, slot: u32) {
+    fn after_write(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.wants_write() {
             // `serve_one` retries the write once the socket is writable.
@@ -378,8 +378,6 @@ impl<T: Transport> Shard<T> {
         self.ready.push(slot);
         self.arm(slot);
     }
-
-    // ------------------------------------------------------------ time
 
     /// Handles the connections whose timers have fired.
     pub(crate) fn tick(&mut self, now: Now) {
@@ -412,7 +410,8 @@ impl<T: Transport> Shard<T> {
             if self.linked.shared.has_lease(now_ms) {
                 connection.session.prolong_binding(now_ms);
             }
-            // If this process was paused, packets may wait that the poller has not reported yet.
+            // Read before closing: if this process was paused, packets may have arrived that the poller has
+            // not reported yet.
             let serial = connection.serial;
             if connection.session.is_overdue(now_ms) || self.has_late_packet(slot) {
                 self.read_ready(slot, serial);

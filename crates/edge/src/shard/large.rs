@@ -1,8 +1,9 @@
 //! Enforces the limits on the size of packets.
 //!
-//! A packet beyond the default size is read only once the edge's [budget](crate::large_budget) has room for all of it,
-//! so partly read packets never wait for each other. Until then its connection is paused, and retries at each tick.
-//! Once a packet has its reservation it must keep arriving, because others may be waiting.
+//! A packet beyond the default size limit is read only once the edge's [memory budget](crate::large_budget)
+//! has room for all of it. Otherwise several partly read packets could exhaust the budget, and none could
+//! finish. Until there is room, the connection is paused, and retries at each tick. A packet that has its
+//! reservation must keep arriving at a minimum rate, because others may be waiting for the memory.
 
 use cluster_proto::limits::MQTT_PACKET_LEN_DEFAULT;
 use fabric_core::mqtt::{CloseCause, Reason};
@@ -46,7 +47,8 @@ impl<T: Transport> Shard<T> {
         self.arm(slot);
     }
 
-    /// Frees the reservation of a complete PUBLISH. Its payload is charged again if it waits for the leader.
+    /// Frees the memory reservation of a large PUBLISH that has fully arrived. If its payload then waits for
+    /// the leader, that is charged to the budget separately.
     #[inline]
     pub(super) fn end_arrival(&mut self, slot: u32, len: usize) {
         if len > MQTT_PACKET_LEN_DEFAULT

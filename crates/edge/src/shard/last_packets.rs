@@ -13,8 +13,9 @@ use super::{
 const LAST_READS_MAX: u8 = u8::MAX;
 
 impl<T: Transport> Shard<T> {
-    /// Handles the waiting packets before a kick or redirect, if they include a DISCONNECT. Without one, the terminal
-    /// resends its unacknowledged messages, so handling them would duplicate them.
+    /// Handles the packets that have arrived before a kick or redirect, but only if they include a
+    /// DISCONNECT. A terminal that has not disconnected will resend its unacknowledged messages, so handling
+    /// them now would publish them twice.
     pub(super) fn handle_waiting_disconnect(&mut self, slot: u32) {
         let is_live = self.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
         if !is_live || self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
@@ -26,8 +27,9 @@ impl<T: Transport> Shard<T> {
         self.deliver_burst();
     }
 
-    /// Closes a connection whose terminal has connected again. The packets that have already arrived are handled first,
-    /// because the last may be a DISCONNECT. A second call closes at once: the leader has stopped waiting for them.
+    /// Closes a connection whose terminal has connected again. The packets that have already arrived are
+    /// handled first, because the last may be a DISCONNECT. A second call means that the leader has stopped
+    /// waiting for those packets, and closes the connection at once.
     pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
@@ -39,8 +41,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads once from a connection that was taken over, so that other connections get their turn. Closes it if no more
-    /// bytes have arrived.
+    /// Reads from a connection that was taken over, only once per call so that other connections get their
+    /// turn. Closes the connection if no more bytes have arrived.
     pub(super) fn read_after_takeover(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let left =

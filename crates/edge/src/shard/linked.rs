@@ -9,16 +9,15 @@ use crate::{
     shared_link::SharedLink,
 };
 
-/// Terminal numbers and push ids are valid only together with their link.
+/// The state that is keyed by terminal numbers or push ids. Those are meaningful only in the cluster that the
+/// link leads to.
 #[derive(Debug)]
 pub(super) struct Linked {
     /// The current link. Deliveries of any other link are discarded.
     pub(super) no: LinkNo,
     pub(super) shared: Arc<SharedLink>,
-    /// The slot of each terminal's connection.
     by_no: foldhash::HashMap<TerminalNo, u32>,
     waiting: HashMap<PushId, Waiting>,
-    /// The connections that wait for the metadata of each push.
     pub(super) awaiting_metadata: HashMap<PushId, Vec<ConnId>>,
 }
 
@@ -28,7 +27,7 @@ pub(super) struct Waiting {
     pub(super) connections: Vec<(u32, u64)>,
     /// The push's expiry, if best-effort subscribers get it too.
     pub(super) best_effort: Option<EdgeMs>,
-    /// The terminals that get the push with status, and so get no best-effort copy.
+    /// The terminals in the push's audience. They get the push with status, and so get no best-effort copy.
     pub(super) targets: TerminalSet,
     /// The best-effort subscribers that are in their quiet hours.
     pub(super) muted: Option<Arc<TerminalSet>>,
@@ -54,7 +53,7 @@ impl Linked {
         self.by_no.insert(no, slot);
     }
 
-    /// Does nothing if a later connection has taken the terminal over.
+    /// Forgets the terminal's slot, unless a newer connection of the terminal has replaced it.
     pub(super) fn unbind(&mut self, no: TerminalNo, slot: u32) {
         if self.slot_of(no) == Some(slot) {
             self.by_no.remove(&no);
@@ -82,7 +81,8 @@ impl Linked {
         self.waiting.remove(&push)
     }
 
-    /// Called when the incarnation ends: in the next one, these ids may belong to other pushes.
+    /// Forgets who waits for payloads and metadata. Called when the edge's incarnation ends, because the same
+    /// ids may belong to other pushes in the next one.
     pub(super) fn forget_waiting(&mut self) {
         self.waiting.clear();
         self.awaiting_metadata.clear();

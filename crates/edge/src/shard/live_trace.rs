@@ -36,7 +36,7 @@ pub(super) struct HeldConnect {
     credential: String,
     /// The terminal that the client id, credential or certificate names.
     terminal: Option<TerminalId>,
-    /// The traced app whose name equals the user name.
+    /// The traced app whose name is the CONNECT's user name.
     named_app: Option<AppId>,
 }
 
@@ -62,7 +62,7 @@ impl<T: Transport> Shard<T> {
                 format!("{topic}{alias}, QoS {qos}, {len} bytes{flags}")
             }),
             Packet::Subscribe(subscribe) => tell("subscribe", &|| {
-                some(
+                join_first(
                     subscribe
                         .filters
                         .iter()
@@ -70,7 +70,7 @@ impl<T: Transport> Shard<T> {
                 )
             }),
             Packet::Unsubscribe(unsubscribe) => {
-                tell("unsubscribe", &|| some(unsubscribe.filters.iter().map(|filter| quoted(filter))));
+                tell("unsubscribe", &|| join_first(unsubscribe.filters.iter().map(|filter| quoted(filter))));
             }
             Packet::PingReq => tell("ping", &String::new),
             Packet::Auth(_) => tell("auth", &|| "the terminal sent a new credential".to_owned()),
@@ -89,7 +89,8 @@ impl<T: Transport> Shard<T> {
 
     #[cold]
     pub(super) fn trace_actions(&mut self, slot: u32, actions: &[Action<Outgoing>]) {
-        // No login step has identified this connection, so only its user name can determine the app.
+        // The connection closes while its `connect` event still waits for the login steps. Only its user name
+        // can tell the app now.
         if actions.iter().any(|action| matches!(action, Action::Close(_)))
             && let Some(held) = self.take_held(slot)
             && let (Some(app), Some(terminal)) = (held.named_app, held.terminal.clone())
@@ -129,7 +130,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces the delivery of a QoS 0 message.
+    /// Traces the delivery of a message without status.
     #[cold]
     pub(super) fn trace_untracked(&self, slot: u32, delivery: &Delivery<&Outgoing>) {
         if let Some(about) = self.about(slot) {
@@ -137,7 +138,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces QoS 0 messages that were dropped because the connection's output was full.
+    /// Traces dropped messages without status. The event blames a slow reader, which is the usual cause.
     #[cold]
     pub(super) fn trace_too_slow(&self, slot: u32, dropped: u64) {
         if let Some(about) = self.about(slot) {
@@ -155,8 +156,12 @@ impl<T: Transport> Shard<T> {
                     if ack.session_present { "session present" } else { "new session" }.to_owned()
                 });
             }
-            Packet::SubAck(ack) => tell("subscribed", &|| some(ack.codes.iter().map(|code| granted(*code)))),
-            Packet::UnsubAck(ack) => tell("unsubscribed", &|| some(ack.codes.iter().map(Reason::to_string))),
+            Packet::SubAck(ack) => {
+                tell("subscribed", &|| join_first(ack.codes.iter().map(|code| granted(*code))))
+            }
+            Packet::UnsubAck(ack) => {
+                tell("unsubscribed", &|| join_first(ack.codes.iter().map(Reason::to_string)))
+            }
             Packet::PubAck(ack) | Packet::PubRec(ack) => {
                 tell("published", &|| format!("packet {}: {}", ack.packet_id, ack.reason));
             }
@@ -164,8 +169,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces a CONNECT under the terminal's app. If the CONNECT has a credential with a valid signature, even an
-    /// expired one, that names the app. Otherwise the login steps determine the app or, without steps, the user name.
+    /// Traces a CONNECT, which requires knowing the terminal's app. A correctly signed credential tells the
+    /// app, even if it has expired. Without one, the event waits until the login steps have determined the
+    /// app. If no step applies, the user name is taken as the app's name.
     fn trace_connect(&mut self, slot: u32, connect: &Connect) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let socket = &connection.socket;
@@ -207,7 +213,12 @@ impl<T: Transport> Shard<T> {
         };
         let held = HeldConnect {
             serial: connection.serial,
-            summary: format!("from {} over {}, {}", socket.peer(), socket.kind().name(), asked(connect)),
+            summary: format!(
+                "from {} over {}, {}",
+                socket.peer(),
+                socket.kind().name(),
+                describe_connect(connect)
+            ),
             credential,
             terminal: named.and_then(|id| TerminalId::new(id).ok()),
             named_app: named_app.map(|subject| subject.app),
@@ -243,7 +254,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces an accepted CONNECT that is still held, because no login step has identified the terminal.
+    /// Emits the waiting `connect` event of a terminal that was accepted without being identified by a login
+    /// step.
     #[cold]
     pub(super) fn trace_granted(&mut self, slot: u32, grant: &Grant) {
         if let Some(held) = self.take_held(slot) {
@@ -251,8 +263,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces each step's refusal under that step's app. The address and the will are included only if the device
-    /// cannot belong to another app: a step has checked its password, and no step of another app has refused it too.
+    /// Traces each login step's refusal under that step's app. The `connect` event reveals the client's
+    /// address and will, so it is emitted only if the device cannot belong to another app: the first step has
+    /// checked its password, and all refusing steps belong to one app.
     fn show_refusals(&self, held: &HeldConnect, refusals: &[StepRefusal], code: Reason) {
         let is_one_app = refusals.windows(2).all(|pair| pair[0].app == pair[1].app);
         for (index, refusal) in refusals.iter().enumerate() {
@@ -286,7 +299,7 @@ impl<T: Transport> Shard<T> {
     }
 }
 
-fn asked(connect: &Connect) -> String {
+fn describe_connect(connect: &Connect) -> String {
     let version = match connect.version {
         ProtocolVersion::V31 => "3.1",
         ProtocolVersion::V311 => "3.1.1",
@@ -338,7 +351,7 @@ fn why_closed(cause: CloseCause) -> String {
 }
 
 /// Joins the first `FILTERS_MAX` items, followed by the number of omitted ones.
-fn some(all: impl ExactSizeIterator<Item = String>) -> String {
+fn join_first(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len().checked_sub(FILTERS_MAX).filter(|more| *more > 0).map(|more| format!("{more} more"));
     all.take(FILTERS_MAX).chain(more).collect::<Vec<_>>().join(", ")
 }
@@ -360,9 +373,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_terminal_names_stays_one_short_line() {
+    fn text_from_a_terminal_is_escaped_and_shortened() {
         assert_eq!(quoted("a\n\u{1b}[2J\"b"), r#""a\n\u{1b}[2J\"b""#);
         assert_eq!(quoted(&"é".repeat(9_000)).chars().count(), TEXT_LEN_MAX + 3);
-        assert_eq!(some((0..10).map(|n| n.to_string())), "0, 1, 2, 3, 4, 5, 6, 7, 2 more");
+        assert_eq!(join_first((0..10).map(|n| n.to_string())), "0, 1, 2, 3, 4, 5, 6, 7, 2 more");
     }
 }

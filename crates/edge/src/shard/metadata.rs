@@ -43,7 +43,8 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn metadata_fetched(&mut self, wave: PushId, metadata: Option<&PushMetadata>) {
         let recall = metadata.filter(|it| it.is_recalled).map(|it| Recall { id: it.id, wave });
-        // One copy with a stamp and one without: a pulled push has none, so that its latency is not measured.
+        // Sessions share two copies of the message. The one for dispatched pushes has the timestamp for
+        // measuring latency. The one for pulled pushes has none.
         let mut copies: [Option<Outgoing>; 2] = [None, None];
         let mut describe = |plain: &Outgoing| {
             let copy = || described_copy(plain, wave, metadata);

@@ -18,7 +18,6 @@ pub(super) struct Rates {
     bytes: Option<Rate>,
 }
 
-/// The token buckets of one connection.
 #[derive(Debug)]
 pub(super) struct Meter {
     publishes: Option<TokenBucket>,
@@ -79,14 +78,13 @@ impl Meter {
 /// Takes `count` tokens, and returns how many milliseconds the connection must then wait.
 fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs, count: u64) -> u64 {
     let Some(rate) = rate else { return 0 };
-    // The limit may be newer than the connection's meter.
+    // The bucket is missing if the limit was set after the meter was created.
     let bucket = bucket.get_or_insert_with(|| TokenBucket::full(rate, now_ms.0));
     bucket.take(rate, now_ms.0, count);
     bucket.wait_ms(rate, now_ms.0)
 }
 
 impl<T: Transport> Shard<T> {
-    /// Counts a PUBLISH of `len` bytes against the limits of its connection.
     pub(super) fn meter(&mut self, slot: u32, len: usize) {
         if !self.rates.any() {
             return;
@@ -133,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn looked_at_once_a_second_a_terminal_still_gets_its_whole_rate() {
+    fn a_terminal_gets_its_full_rate_although_pauses_end_only_at_ticks() {
         let rates = rates(100, 0);
         let mut meter = Meter::new(&rates, EdgeMs(0));
         let mut published = 0;

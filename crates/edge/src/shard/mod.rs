@@ -21,7 +21,7 @@
 //! - [`leaving`]: chooses the terminals to redirect or disconnect.
 //! - [`meter`]: rate limits publishing.
 //! - [`large`]: admits large packets to memory, and reports packets that are too large.
-//! - [`noted`]: reports connections and refusals to the hub.
+//! - [`connection_reports`]: reports connections and refusals to the hub.
 //! - [`live_trace`]: emits the events of live traces.
 //! - [`run`]: the thread and its event loop, which waits in the [`poller`].
 //! - [`accept`]: the listeners.
@@ -34,6 +34,7 @@ mod act;
 mod admit;
 mod burst;
 mod connection;
+mod connection_reports;
 mod denied;
 mod fanout;
 #[cfg(feature = "fuzzing")]
@@ -50,7 +51,6 @@ mod live_trace;
 mod metadata;
 mod meter;
 mod nonblocking;
-mod noted;
 mod opening;
 mod out_buffer;
 mod pings;
@@ -117,27 +117,27 @@ use super::{
     timing::Written,
 };
 
-/// The maximum number of bytes per socket read.
 const READ_LEN: usize = 64 * 1024;
-/// A connection gets deliveries until it has this many bytes of output. Then its session queues them, or falls behind.
+/// A connection gets pushes until it has this many bytes of unwritten output. Its session then queues them.
 const OUT_ROOM: usize = 64 * 1024;
-/// Like `OUT_ROOM`, for messages without status. Sessions do not queue those for lack of room, so a burst must fit.
+/// Like `OUT_ROOM`, for messages without status. It is larger because sessions drop those instead of queueing
+/// them when there is no room, so it must hold a whole [`burst`].
 const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
-/// A connection with this many bytes of output is not read from, because its terminal is not reading the responses.
-/// Deliveries alone stay below it: they exceed their room by at most one packet, and a shared payload does not count.
+/// A connection with this many bytes of unwritten output is not read from, because its terminal is not
+/// reading the responses. Deliveries alone never reach this limit: they exceed `TRANSIENT_ROOM` by at most
+/// one packet, and the payload of a large message does not count.
 const OUT_PAUSE: usize = MQTT_PACKET_LEN_DEFAULT + 2 * TRANSIENT_ROOM;
 /// How long a closing connection stays open, so that the terminal can read its last packets.
 const CLOSING_MS: u64 = 2_000;
 /// The resolution of timeouts.
 const TICK_MS: u64 = 1_000;
-/// While this many messages wait for a busy hub, further QoS 0 messages for it are dropped and counted.
+/// While this many messages wait for a busy hub, further QoS 0 messages for the hub are dropped.
 const GATHERED_TRANSIENT_MAX: usize = 16 * 1024;
-/// A bundle with fewer messages may wait for more.
+/// A bundle of terminals' messages for the log may wait for more while it has fewer than this many.
 const SMALL_BUNDLE: usize = 8;
 
 type Actions = Vec<Action<Outgoing>>;
 
-/// The state of one shard thread: its connections, its subscription index, and the messages that it has to send.
 pub(crate) struct Shard<T> {
     index: u16,
     shared: Arc<EdgeShared>,
@@ -149,7 +149,7 @@ pub(crate) struct Shard<T> {
     last_serial: u64,
     /// The slot at which the next search for terminals to redirect or disconnect starts.
     next_to_leave: usize,
-    /// The first slot of the latest round of WebSocket pings.
+    /// The lowest slot that got a WebSocket ping at the last tick: see [`pings`].
     next_to_ping: usize,
     linked: linked::Linked,
     subscriptions: Subscriptions,
@@ -159,7 +159,7 @@ pub(crate) struct Shard<T> {
     siblings: Siblings,
     authenticator: Authenticator,
     /// The identity that each connection claims between CONNECT and CONNACK, by slot.
-    claims: foldhash::HashMap<u32, noted::Claim>,
+    claims: foldhash::HashMap<u32, connection_reports::Claim>,
     pending_acl: admit::PendingAclUpdates,
     /// The grants of bridge connections whose CONNECT has not arrived yet.
     bridges: Vec<(ConnId, Grant)>,
@@ -172,7 +172,6 @@ pub(crate) struct Shard<T> {
 
     /// Connections with output that was not written yet.
     dirty: Vec<u32>,
-    /// Connections to be served.
     ready: ReadyList,
     read_buffer: BytesMut,
     pool: BufferPool,
@@ -314,18 +313,18 @@ impl<T: Transport> Shard<T> {
         !self.to_hub.is_empty()
     }
 
-    /// Returns whether a small bundle should wait for more messages. The log's cost per bundle is the same at any size.
+    /// Returns whether the messages for the hub should wait, because they are one small bundle and the edge
+    /// is under load. Much of the log's cost is per bundle, so larger bundles are cheaper.
     pub(crate) fn is_collecting(&self) -> bool {
         matches!(&self.to_hub[..], [ToHub::Bundle(open)] if open.count() < SMALL_BUNDLE && !open.is_full())
             && self.shared.has_many_publishes.load(Ordering::Relaxed)
     }
 
-    /// Like [`Self::is_collecting`], for receipts. Each batch wakes the hub.
+    /// Like [`Self::is_collecting`], for receipts. Sending them less often wakes the hub less often.
     pub(crate) fn is_collecting_receipts(&self) -> bool {
         to_hub::has_only_acknowledgements(&self.to_hub)
     }
 
-    /// Removes and returns the messages for the hub, as one batch.
     pub(crate) fn take_for_hub(&mut self) -> Option<Vec<ToHub>> {
         self.has_news_for_hub().then(|| std::mem::take(&mut self.to_hub))
     }
@@ -344,8 +343,10 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Returns the time and the output room for a session. Without the lease the room is 0, so deliveries are queued. A
-    /// new link's lease counts only after `LinkLive`, because withdrawals and revocations precede that in the inbox.
+    /// Returns the time and the output room to pass to a session. Without the lease the room is 0, so the
+    /// session queues its deliveries. The lease of a new link counts only once the shard has handled
+    /// `LinkLive`. The withdrawals and revocations that the shard has missed precede that message in its
+    /// inbox.
     fn moment(&self, slot: u32) -> Moment {
         let room = if self.may_write_pushes() { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }
@@ -361,8 +362,8 @@ impl<T: Transport> Shard<T> {
 
     fn room_below(&self, most: usize, slot: u32) -> usize {
         let connection = self.connections.get(slot as usize);
-        let hearing = connection.filter(|connection| !connection.write_failed);
-        hearing.map_or(0, |connection| most.saturating_sub(connection.out.len()))
+        let writable_connection = connection.filter(|connection| !connection.write_failed);
+        writable_connection.map_or(0, |connection| most.saturating_sub(connection.out.len()))
     }
 
     /// Sets a timer for the connection's next deadline, unless an earlier timer is set.

@@ -5,8 +5,9 @@
 //!            └────────────── one timeout (`connect_timeout`), CONNECT included ───────────────┘
 //! ```
 //!
-//! A request for the inbox takes the place of the WebSocket handshake, and its connection never reaches a shard.
-//! For a trusted proxy, the limits by address come after the HTTP request, which names the client.
+//! An HTTP request for the [inbox](crate::inbox) arrives in place of the WebSocket handshake, and its
+//! connection never reaches a shard. For a connection from a trusted HTTP proxy, the limits by address are
+//! checked after the HTTP request, whose headers have the client's address.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -33,7 +34,6 @@ use crate::{
     shared::EdgeShared,
 };
 
-/// The size of each read of a WebSocket's upgrade request.
 const REQUEST_READ_LEN: usize = 2 * 1024;
 /// The maximum frame length, which fits the largest MQTT packet. Frames are not buffered, and an oversized packet is
 /// refused by its own header, with a reason code.
@@ -49,7 +49,6 @@ pub(super) struct Entrance {
     pub(super) tls: Option<Arc<TlsSlot>>,
 }
 
-/// A connection that is ready for MQTT.
 pub(super) struct Opened {
     pub(super) socket: Socket,
     /// When the TCP connection was accepted.
@@ -166,7 +165,8 @@ impl Entrance {
             let mut stream = Stream::new(Nonblocking(&tcp), tls);
             let read = read_request(&mut stream).await;
             let (request, answer) = read.map_err(|e| self.broken(RejectReason::WebSocket, *peer, &e))?;
-            // An oversized head is refused below, unparsed, because the client may have forged its last address.
+            // Take the client's address only from a complete request head. In a truncated one, the last
+            // address may be one that the client has forged. Such a request is refused below as too long.
             if let Some(head) = request.complete().filter(|_| is_forwarded) {
                 *peer = proxies.client(*peer, head);
                 place = match enter(*peer) {
@@ -195,7 +195,6 @@ impl Entrance {
         Ok(Purpose::Mqtt(socket))
     }
 
-    /// Logs why a handshake has failed, and returns `why`.
     fn broken(&self, why: RejectReason, peer: SocketAddr, error: &dyn std::fmt::Display) -> RejectReason {
         tracing::debug!(listener = self.kind.name(), %peer, "{}: {error}", why.name());
         why
@@ -214,10 +213,8 @@ impl Entrance {
     }
 }
 
-/// The response to a WebSocket handshake.
 type Answer = Result<Vec<u8>, Refused>;
 
-/// Reads the head of an HTTP request.
 async fn read_request(stream: &mut Stream<Nonblocking<'_>>) -> anyhow::Result<(Request, Answer)> {
     let mut request = Request::default();
     let mut buffer = BytesMut::new();

@@ -19,7 +19,8 @@ pub(crate) struct OutBuffer(Option<Box<Output>>);
 
 #[derive(Debug, Default)]
 struct Output {
-    /// Shared payloads and the bytes before each, which precede `tail`. None is empty.
+    /// The output that precedes `tail`: large payloads, which are shared with other connections, and the
+    /// bytes before each of them. No element is empty.
     ahead: VecDeque<Bytes>,
     ahead_len: usize,
     tail: BytesMut,
@@ -28,7 +29,6 @@ struct Output {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     All,
-    /// The socket returned `WouldBlock`.
     Blocked,
 }
 
@@ -92,7 +92,6 @@ impl Output {
 }
 
 impl OutBuffer {
-    /// Returns the number of unwritten bytes.
     pub(crate) fn len(&self) -> usize {
         self.0.as_ref().map_or(0, |output| output.len())
     }

@@ -1,7 +1,7 @@
 //! Blocks a shard's thread until a socket or a channel has work for it.
 //!
-//! Sockets are polled edge-triggered, with their slots as tokens. Unlike a registration with tokio, that takes no
-//! memory in this process.
+//! Sockets are polled edge-triggered, with their slots as tokens. Unlike a registration with tokio, that
+//! needs no memory per socket in this process.
 
 use std::{
     io,
@@ -20,7 +20,6 @@ use mio::{
 };
 use tokio::sync::mpsc;
 
-/// The maximum number of events per poll.
 const EVENTS_MAX: usize = 1024;
 
 const ALARM: Token = Token(usize::MAX);
@@ -33,7 +32,6 @@ pub(super) struct Poller {
     alarm: Arc<Alarm>,
 }
 
-/// The source of a readiness event.
 #[derive(Debug)]
 pub(super) enum Source<'a> {
     Listener,
@@ -83,7 +81,8 @@ impl Poller {
             // Any other error means an invalid descriptor or buffer.
             assert_eq!(error.kind(), io::ErrorKind::Interrupted, "a shard cannot poll its sockets: {error}");
         }
-        // A swap, so that everything that was sent before a wake is visible.
+        // A swap instead of a store, because it acquires the waker's write. That makes every message that was
+        // sent before the wake visible to this thread.
         state.swap(RUNNING, Ordering::AcqRel);
         self.events.iter().filter_map(|event| match event.token() {
             ALARM => None,
@@ -103,7 +102,8 @@ impl Wake for Alarm {
     }
 }
 
-/// Returns up to `most` of the messages in a channel. Once the iterator has ended, `cx` is woken for any more.
+/// Returns up to `most` of the messages in a channel. If the caller exhausts the iterator, `cx` is woken when
+/// the channel has more.
 pub(super) fn received<T>(
     channel: &mut mpsc::Receiver<T>,
     cx: &mut Context<'_>,

@@ -8,7 +8,8 @@ use std::{io, net::SocketAddr};
 use ppp::{v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The start of a version 2 header. Every version 1 header is longer, so this many bytes can always be read.
+/// The start of a version 2 header. Every version 1 header is longer, so reading this many bytes never goes
+/// past the header.
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 const V1_PREFIX: &[u8] = b"PROXY ";
 /// [PROXY protocol, 2.1]
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_text_header_says_who_it_is_and_leaves_what_follows() {
+    async fn a_text_header_yields_the_address_and_leaves_later_bytes_unread() {
         for (line, peer) in [
             ("PROXY TCP4 198.51.100.7 203.0.113.1 40000 1883\r\n", address("198.51.100.7:40000")),
             ("PROXY TCP6 2001:db8::7 2001:db8::1 40000 1883\r\n", address("[2001:db8::7]:40000")),
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_binary_header_says_who_it_is_and_leaves_what_follows() {
+    async fn a_binary_header_yields_the_address_and_leaves_later_bytes_unread() {
         let v4 = [198, 51, 100, 7, 203, 0, 113, 1, 0x9C, 0x40, 0x07, 0x5B];
         let with_name = [&v4[..], &[2, 0, 4, b'e', b'd', b'g', b'e']].concat();
         for (command, family, body, peer) in [

@@ -16,10 +16,10 @@ use crate::{
 /// The state that keeps one connection's messages in order, whether or not they go through the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Published {
-    /// The order given to the connection's QoS 0 messages that bypass the log.
+    /// The position among the pushes that the connection's QoS 0 messages get when they bypass the log.
     pub(super) order: Order,
-    /// The number of the connection's unanswered items in the publish lane.
-    pub(super) unanswered: u32,
+    /// The number of the connection's requests in the publish lane that wait for the leader's response.
+    pub(super) uncommitted: u32,
     /// Whether a QoS 0 message was forwarded to other edges since the connection's last message for the log.
     pub(super) has_forwarded: bool,
 }
@@ -86,7 +86,7 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn await_commit(&mut self, slot: u32) {
         if let Some(connection) = self.connections.get_mut(slot as usize) {
-            connection.published.unanswered += 1;
+            connection.published.uncommitted += 1;
         }
     }
 

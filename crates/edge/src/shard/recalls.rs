@@ -1,4 +1,5 @@
-//! Passes recalls to the sessions that ask for them, and their lists of shown pushes to the hub.
+//! Passes recalls to the sessions that have requested recall notices. Also forwards to the hub the lists of
+//! displayed pushes that terminals publish to `$carillon/shown`.
 
 use cluster_proto::{
     PushId, TerminalSet,
@@ -50,7 +51,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Sends recall notices, or disconnects a terminal whose output is full. It asks for them when it reconnects.
+    /// Sends recall notices. If the output is full, disconnects the terminal instead: after reconnecting, it
+    /// reports the pushes that it displays, and learns which are recalled.
     pub(super) fn send_notices(&mut self, slot: u32, recalls: &[Recall]) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         if recalls.is_empty() || !connection.session.wants_metadata() {

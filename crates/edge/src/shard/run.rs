@@ -48,7 +48,6 @@ pub(crate) struct ShardParts {
     pub(crate) inbox_server: Arc<InboxServer>,
     pub(crate) inbox: mpsc::Receiver<Vec<ToShard>>,
     pub(crate) hub: mpsc::Sender<Vec<ToHub>>,
-    /// The inboxes of all shards.
     pub(crate) inboxes: Vec<mpsc::Sender<Vec<ToShard>>>,
     /// The connections of this edge's bridges, if this shard serves them.
     pub(crate) bridges: Option<mpsc::Receiver<Seat>>,
@@ -109,7 +108,6 @@ impl Driver {
         }
     }
 
-    /// Runs one batch of work.
     fn step(&mut self, work: impl FnOnce(&mut Shard<Socket>, Now)) {
         work(&mut self.shard, clock::now());
         self.end_step();
@@ -120,7 +118,8 @@ impl Driver {
         self.shard.record_latencies(clock::now_ms);
     }
 
-    /// Handles up to a full inbox of batches, because other shards drop their messages while the inbox is full.
+    /// Handles as many batches as the inbox can hold. The limit is this high because other shards drop their
+    /// QoS 0 messages for this shard while its inbox is full.
     fn receive(&mut self, cx: &mut Context<'_>) -> Flow {
         for _ in 0..self.inbox.max_capacity().div_ceil(BATCHES_MAX) {
             let Poll::Ready(first) = self.inbox.poll_recv(cx) else { return Flow::Continue };
@@ -184,7 +183,8 @@ impl Driver {
         left
     }
 
-    /// Sends the queued messages to the hub if its channel has room, so a busier hub gets larger batches.
+    /// Sends the queued messages to the hub if its channel has room. If not, they accumulate, so a busier hub
+    /// gets larger batches.
     fn tell_hub(&mut self, cx: &mut Context<'_>) {
         if self.shard.has_news_for_hub()
             && let Poll::Ready(Ok(())) = self.hub.poll_reserve(cx)

@@ -7,12 +7,14 @@ use fabric_core::mqtt::{Matching, MessageHandle as _, Queued};
 use super::{Shard, Transport};
 use crate::messages::PushPart;
 
-/// A session may queue a whole series before it writes any of it.
+/// The maximum length of a series. A session may have to queue all of it before writing any, so it must fit
+/// well into the queue.
 const SERIES_LEN_MAX: usize = QUEUED_PER_TERMINAL_MAX / 2;
 
 impl<T: Transport> Shard<T> {
-    /// Returns whether a push may join a series. A push with best-effort subscribers may not, because they may also be
-    /// targets of the adjacent pushes, and would receive them out of order.
+    /// Returns whether a push may join a series. A push with best-effort subscribers may not. A series visits
+    /// only its targets, and a best-effort subscriber of this push may be a target of the adjacent ones. It
+    /// would receive them out of order.
     pub(super) fn fits_a_series(&mut self, part: &PushPart) -> bool {
         let Some(message) =
             part.message.as_ref().filter(|_| part.targets.len() > 1 && !part.head.is_urgent())
@@ -38,7 +40,7 @@ impl<T: Transport> Shard<T> {
         self.series.push(part);
     }
 
-    /// Must be called before anything but another push is handled.
+    /// Delivers the collected series. Must be called before the shard handles anything but another push.
     #[inline]
     pub(super) fn deliver_series(&mut self) {
         if !self.series.is_empty() {

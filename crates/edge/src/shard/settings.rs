@@ -1,7 +1,7 @@
 //! Follows changes of the limits, and closes the connections that new rules for client certificates do not admit.
 //!
-//! Such a connection is closed with Server Unavailable, so that the terminal reconnects: it may have a certificate that
-//! its first handshake did not ask for.
+//! Such a connection is closed as if the server were unavailable, not as unauthorised, so that the terminal
+//! reconnects. It may have a certificate that its first handshake did not ask for.
 
 use std::{mem, sync::Arc};
 
@@ -13,10 +13,9 @@ use crate::{logins::is_by_certificate, shared::EdgeShared};
 /// The maximum number of certificate chains that are verified between two batches of other work.
 const VERIFIED_TOGETHER_MAX: usize = 16;
 
-/// The check of the open connections against new rules.
 #[derive(Debug)]
 pub(super) struct Recheck {
-    /// The rules of the last check; `None` if TLS is not served.
+    /// The number of the client certificate rules at the last check; `None` if TLS is not served.
     rules_no: Option<u32>,
     /// The connections whose chains have yet to be verified.
     slots: Vec<u32>,
@@ -36,8 +35,8 @@ impl Recheck {
 }
 
 impl<T: Transport> Shard<T> {
-    /// Adopts the current limits. Also called for each CONNECT, because the leader's keys and login policy become
-    /// visible before the hub's `SettingsChanged` arrives.
+    /// Adopts the current limits. Also called for each CONNECT: a shard can see a new leader's keys and login
+    /// policy before `SettingsChanged` arrives, and must not admit a terminal under the old limits meanwhile.
     pub(super) fn follow_limits(&mut self) {
         let limits = self.shared.limits();
         if !Arc::ptr_eq(&limits, &self.limits) {
@@ -54,7 +53,7 @@ impl<T: Transport> Shard<T> {
 
     /// Returns whether the grant is based only on a certificate, and certificates no longer authenticate terminals.
     pub(super) fn has_lost_identity(&self, slot: u32, grant: &Grant) -> bool {
-        !self.limits.certificates_let_in && is_by_certificate(grant) && self.shown(slot).is_some()
+        !self.limits.certificates_let_in && is_by_certificate(grant) && self.certificate_of(slot).is_some()
     }
 
     pub(super) fn settings_changed(&mut self) {

@@ -40,7 +40,8 @@ impl Siblings {
     pub(super) fn add(&mut self, untracked: Untracked) -> Option<Untracked> {
         let places = self.places_of(untracked.message.message());
         let mut wanting = self.all.iter_mut().filter(|sibling| sibling.interest.may_match(places.as_ref()));
-        // One shard gets the original instead of a clone, which saves two atomic operations.
+        // If this shard has no subscribers, one other shard gets the original instead of a clone, which saves
+        // two atomic operations.
         let first = (!self.own.may_match(places.as_ref())).then(|| wanting.next());
         wanting.for_each(|sibling| sibling.messages.push(ToShard::Transient(untracked.clone())));
         let Some(first) = first else { return Some(untracked) };
@@ -59,7 +60,6 @@ impl Siblings {
         Some(*places)
     }
 
-    /// Returns the collected messages, by the index of their shard.
     pub(super) fn take(&mut self) -> impl Iterator<Item = (u16, Vec<ToShard>)> + '_ {
         let waiting = self.all.iter_mut().filter(|sibling| !sibling.messages.is_empty());
         waiting.map(|sibling| (sibling.index, std::mem::take(&mut sibling.messages)))

@@ -17,12 +17,11 @@ impl<T> Slots<T> {
         Self { pages: Vec::new(), vacant: Vec::new() }
     }
 
-    /// Returns a bound above all slots in use.
+    /// Returns the number of allocated slots. Every slot in use is below it.
     pub(super) fn capacity(&self) -> usize {
         self.pages.len() * PAGE_LEN
     }
 
-    /// Returns the slot that the next [`Self::insert`] will use.
     pub(super) fn next_slot(&self) -> usize {
         self.vacant.last().copied().unwrap_or(self.capacity())
     }

@@ -15,14 +15,12 @@ use crate::{connection_limiter::Place, listener::Kind};
 /// The maximum number of consecutive reads that yield WebSocket frames but no MQTT bytes.
 const READS_MAX: usize = 4;
 
-/// The `Transport` of a real connection.
 #[derive(Debug)]
 pub(crate) struct Socket {
     stream: Stream<Tcp>,
     websocket: Option<Box<WebSocket>>,
     /// Whether the last read stopped at its limit, so that input may remain even if TCP is not readable.
     has_more: bool,
-    /// Whether the WebSocket comes through an HTTP proxy.
     pub(super) is_proxied: bool,
     certificate: Option<Box<tls::ClientCertificate>>,
     /// The number of the client certificate rules that the TLS handshake used, if there was one.
@@ -166,7 +164,8 @@ fn read_frames(
             return Ok(Some(0));
         }
         let decoded = websocket.decode(&mut buffer[start..]);
-        // Any remainder is written when the socket becomes writable. Any other error means that the peer is gone.
+        // Errors are ignored. After `WouldBlock`, the rest is written when the socket becomes writable. Any
+        // other error means that the peer is gone, which a read detects.
         let _ = websocket.flush(|head| stream.try_write(&[], head)).and_then(|()| stream.try_flush());
         buffer.truncate(start + decoded.as_ref().unwrap_or(&0));
         let count = decoded?;

@@ -18,12 +18,14 @@ const ACKNOWLEDGEMENTS: [u8; 3] = [0x40, 0x50, 0x70];
 pub(super) const DISCONNECT: u8 = 0xe0;
 
 impl<T: Transport> Shard<T> {
-    /// Called once a second while the connection is stalled.
+    /// Checks a connection whose decoding is paused. If its output is full, closes it once the terminal has
+    /// stopped reading. Otherwise handles its pings and acknowledgements. Called once a second.
     pub(super) fn poll_stalled(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.is_output_full() {
-            // The publish rate limit is meant to pause all reading.
+            // The flag makes the shard read ahead whenever bytes arrive. It stays unset under the publish
+            // rate limit, which is meant to slow down reading.
             connection.has_stalled_long = connection.paused_until_ms().is_none();
             return self.handle_out_of_turn(slot);
         }
@@ -39,8 +41,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Handles PINGREQ and the acknowledgements of deliveries ahead of the waiting packets. Otherwise the terminal
-    /// would time out, or its messages would wait forever for room in its own backlog.
+    /// Handles PINGREQ, PUBACK, PUBREC and PUBCOMP ahead of the packets that wait. Without a PINGRESP the
+    /// terminal would time out. The acknowledgements prevent a deadlock: a terminal that subscribes to its
+    /// own messages may be unable to publish until its backlog shrinks.
     pub(super) fn handle_out_of_turn(&mut self, slot: u32) {
         let Some(mut taken) = self.read_ahead(slot, take_out_of_turn) else { return };
         let version = self.connections[slot as usize].session.decode_version();
@@ -70,7 +73,7 @@ impl<T: Transport> Shard<T> {
         let before = unread.len();
         while unread.len() < READ_AHEAD_MAX {
             unread.reserve(READ_LEN / 16);
-            // The next regular read detects the end of the connection again.
+            // EOF and errors are ignored here, because the next regular read sees them again.
             let Ok(1..) = connection.socket.try_read(&mut unread, READ_LEN) else { break };
         }
         let count = (unread.len() - before) as u64;

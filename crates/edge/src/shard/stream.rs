@@ -16,7 +16,8 @@ use super::READ_LEN;
 const TLS_BUFFER_LEN_MAX: usize = 64 * 1024;
 
 thread_local! {
-    /// `Read` needs initialised memory, and copying from this buffer costs less than zeroing the destination.
+    /// The buffer that plain TCP is read into. `Read` needs initialised memory, and copying from here costs
+    /// less than zeroing the destination before each read.
     static RECEIVED: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_LEN]);
 }
 
@@ -27,7 +28,6 @@ pub(super) struct Stream<T> {
     pub(super) records: Records,
 }
 
-/// The state of the incoming TLS records.
 #[derive(Debug, Default)]
 pub(super) struct Records {
     /// The number of bytes received since the last `take_encrypted`, including those of incomplete records.
@@ -37,7 +37,7 @@ pub(super) struct Records {
 }
 
 impl<T: Read + Write> Stream<T> {
-    /// `tls` has finished its handshake.
+    /// Wraps a connection. If `tls` is given, its handshake must be finished.
     pub(super) fn new(tcp: T, mut tls: Option<Box<ServerConnection>>) -> Self {
         if let Some(tls) = &mut tls {
             tls.set_buffer_limit(Some(TLS_BUFFER_LEN_MAX));
@@ -70,7 +70,6 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// Writes the output that rustls has buffered. Returns `WouldBlock` if some remains.
     pub(super) fn try_flush(&mut self) -> io::Result<()> {
         match &mut self.tls {
             None => Ok(()),
@@ -129,7 +128,6 @@ fn read_tls(
 enum Plaintext {
     /// The stream is still open. There may have been no plaintext to read.
     Some,
-    /// The peer has closed the stream.
     End,
 }
 

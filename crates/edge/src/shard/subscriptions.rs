@@ -13,7 +13,6 @@ use crate::{interest::Interest, messages::ToHub};
 pub(super) enum Stage {
     /// The subscription is being committed.
     Pending,
-    /// The subscription is committed to the log.
     Replicated,
     /// Only this edge keeps the subscription.
     BestEffort,
@@ -39,12 +38,10 @@ impl Subscriptions {
         Self { granted: index(), pending: index(), spare: Vec::new() }
     }
 
-    /// Adds a subscription. If it is the first of its filter, appends `FilterAdded` to `news`.
     pub(super) fn add(&mut self, app: AppId, filter: &str, slot: u32, stage: Stage, news: &mut Vec<ToHub>) {
         self.index(stage).add(app, filter, slot, stage == Stage::BestEffort, news);
     }
 
-    /// Removes a subscription. If it was the last of its filter, appends `FilterRemoved` to `news`.
     pub(super) fn remove(
         &mut self,
         app: AppId,
@@ -60,7 +57,6 @@ impl Subscriptions {
         if stage == Stage::Pending { &mut self.pending } else { &mut self.granted }
     }
 
-    /// Returns the number of granted subscriptions.
     pub(super) fn count(&self) -> u64 {
         self.granted.subscriptions()
     }

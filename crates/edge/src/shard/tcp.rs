@@ -18,7 +18,8 @@ pub(super) struct Tcp {
     stream: TcpStream,
     pub(super) is_readable: bool,
     pub(super) is_writable: bool,
-    /// Whether EOF, an error or urgent data is pending. A read may stop short of these, and no further event follows.
+    /// Whether EOF, an error or TCP urgent data is pending. A short read then does not prove that the socket
+    /// is empty, and no further event would report the rest.
     may_stop_early: bool,
 }
 
@@ -27,7 +28,7 @@ impl Tcp {
         Self { stream, is_readable: false, is_writable: true, may_stop_early: false }
     }
 
-    /// Closing the connection ends the registration.
+    /// Registers the socket with the poller, until the connection is closed.
     pub(super) fn register(&mut self, poller: &Poller, slot: u32) -> io::Result<()> {
         poller.add_connection(&mut self.stream, slot)
     }

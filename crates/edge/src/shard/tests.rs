@@ -40,7 +40,6 @@ async fn settle() {
     sleep(Duration::from_millis(50)).await;
 }
 
-/// Returns a client and the server's socket for it.
 fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
     let (client, tcp) = tcp::connected_pair();
     let place = Place::uncounted(tcp.peer_addr().expect("address"));
@@ -151,7 +150,7 @@ async fn after_a_pause_only_a_terminal_without_a_waiting_ping_is_closed() {
 }
 
 #[tokio::test]
-async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
+async fn several_due_timers_of_a_connection_are_replaced_by_one() {
     let mut shard = shard(Limits::default());
     let (_client, slot) = join(&mut shard).await;
     let before = shard.wheel.len();
@@ -225,7 +224,7 @@ async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
 }
 
 #[tokio::test]
-async fn what_a_terminal_publishes_comes_back_in_order_and_before_the_answer_to_what_it_said_next() {
+async fn own_messages_return_in_order_and_before_the_response_to_the_next_packet() {
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;
     client.write_all(b"\x82\x06\x00\x01\x00\x01#\x00").expect("SUBSCRIBE");
@@ -343,7 +342,8 @@ async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of
         };
         resume(&mut shard, LinkNo(1), Vec::new());
 
-        // The hub ends the lease at once, but its `LinkLost` is behind the rest of the inbox.
+        // The hub ends the lease at once, but the shard sees `LinkLost` only after the messages that are
+        // already in its inbox.
         shard.shared.link.set_lease(EdgeMs::PAST);
         for delivery in discarded {
             shard.handle(ToShard::Deliver(LinkNo(1), delivery));
@@ -368,7 +368,7 @@ async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of
 }
 
 #[tokio::test]
-async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
+async fn a_queued_push_is_written_when_the_lease_returns() {
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;
     let link = LinkNo(1);
@@ -403,7 +403,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
 }
 
 #[tokio::test]
-async fn who_was_not_read_from_while_too_much_waited_for_it_is_looked_at_when_that_is_written() {
+async fn a_connection_paused_by_its_output_is_served_once_that_is_written() {
     let mut shard = shard(Limits::default());
     let (_client, slot) = join(&mut shard).await;
     shard.ready.take(1, &mut Vec::new());
@@ -447,7 +447,7 @@ async fn with_disconnect_on_full_output_a_terminal_is_closed_at_the_first_look()
 }
 
 #[tokio::test]
-async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read() {
+async fn a_flood_of_websocket_pings_is_read_over_many_turns() {
     let (mut client, mut socket) = open(Some(1 << 20));
     let ping = [0x89, 0x80, 0, 0, 0, 0];
     client.write_all(&ping.repeat(1_000)).expect("write");
@@ -464,7 +464,7 @@ async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read()
 }
 
 #[tokio::test]
-async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
+async fn a_terminal_that_hung_up_before_connack_is_not_bound_by_the_next_leader() {
     let mut shard = shard(Limits::default());
     let (mut client, socket) = open(None);
     let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
@@ -480,7 +480,7 @@ async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
 }
 
 #[tokio::test]
-async fn nobody_is_bound_before_a_leader_has_told_how_terminals_log_in() {
+async fn no_terminal_is_bound_before_the_edge_has_the_login_policy() {
     let shared = EdgeShared::new(NodeId(1), true, Arc::default(), Limits::default(), 1);
     let mut shard = Shard::new(0, Arc::new(shared), StdRng::seed_from_u64(1), clock::now());
     let (mut client, socket) = open(None);

@@ -11,7 +11,6 @@ use super::{nonblocking::Nonblocking, stream::flush_tls};
 
 const READ_LEN: usize = 4 * 1024;
 
-/// Performs the handshake, and returns once application data can be read.
 pub(super) async fn accept(tcp: &TcpStream, terminals: &Terminals) -> Result<Box<ServerConnection>, Failure> {
     let (hello, bytes) = read_hello(tcp).await?;
     let mut tls = match terminals.accept(&hello) {

@@ -1,8 +1,11 @@
-//! Merges publishes and receipts into the last messages for the hub, so that the hub handles one message for many.
+//! Merges publishes and receipts into the messages that already wait for the hub, so that the hub handles one
+//! message for many. A *bundle* here holds terminals' messages and PUBRELs for the log. It is *open* while it
+//! is the last message and not full.
 //!
-//! The two kinds reach the leader on separate streams, so receipts and QoS 2 steps may overtake the open bundle, which
-//! stays last. Within a bundle, messages overtake PUBRELs. That is safe because a terminal cannot reuse a packet id
-//! before its PUBREL is committed. Nothing else is overtaken.
+//! Receipts and QoS 2 steps are inserted before the open bundle. That changes no guaranteed order, because
+//! they reach the leader on a different stream than publishes. Within a bundle, messages overtake PUBRELs.
+//! That is safe because a terminal cannot reuse a packet id before its PUBREL is committed. Nothing else is
+//! reordered.
 
 use cluster_proto::{
     Message, Outcome, PushId, TerminalId, TerminalNo,
@@ -14,10 +17,12 @@ use crate::messages::{BundledPublishes, PubRels, Requester, ShareReceipts, ToHub
 
 /// The maximum number of receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
-/// Fewer receipts in one turn do not indicate load, so waiting for more would only cost the shard another wake-up.
+/// The fewest receipts that make the shard wait for more. Fewer in one turn indicate a light load, where
+/// waiting would only cost the shard another wake-up.
 const COLLECTED_RECEIPTS_MIN: usize = 3;
 
-/// Returns whether `to_hub` has only several acknowledgements, which the hub would collect for longer anyway.
+/// Returns whether `to_hub` holds nothing but one batch of at least `COLLECTED_RECEIPTS_MIN` `Delivered`
+/// receipts. Those may wait, because the hub would batch them for longer anyway.
 pub(super) fn has_only_acknowledgements(to_hub: &[ToHub]) -> bool {
     let [ToHub::Receipts(all)] = to_hub else { return false };
     all.len() >= COLLECTED_RECEIPTS_MIN && all.iter().all(|(_, outcome, _)| *outcome == Outcome::Delivered)
@@ -34,7 +39,8 @@ pub(super) fn add_receipt(to_hub: &mut Vec<ToHub>, receipt: (PushId, Outcome, Te
     }
 }
 
-/// Without a receipt, this only reports the Receive Maximum.
+/// Adds a receipt for a share's push, with the member's Receive Maximum. If `receipt` is `None`, only the
+/// Receive Maximum is reported.
 pub(super) fn add_share_receipt(
     to_hub: &mut Vec<ToHub>,
     (member, receive_maximum): (TerminalNo, Option<u16>),
@@ -57,7 +63,7 @@ pub(super) fn add_share_receipt(
     }
 }
 
-/// Adds receipts or a step, and leaves the last bundle open.
+/// Appends `message`, or inserts it before a trailing bundle so that the bundle stays open.
 pub(super) fn add_before_bundle(to_hub: &mut Vec<ToHub>, message: ToHub) {
     let at = to_hub.len() - usize::from(matches!(to_hub.last(), Some(ToHub::Bundle(_))));
     to_hub.insert(at, message);

@@ -11,8 +11,10 @@ use crate::{
 };
 
 impl<T: Transport> Shard<T> {
-    /// Delivers a push to the best-effort subscribers, which are not in its audience because only this edge knows them.
-    /// Skips the targets, which get the push with status even if the subscription that selected them has since ended.
+    /// Delivers a push to the best-effort subscribers, which are not in its audience because only this edge
+    /// knows them. Skips the terminals for which `is_target` is true: they get the push with status, even if
+    /// the subscription that put them in the audience has since ended. Also skips the `muted` terminals,
+    /// which are in their quiet hours.
     pub(super) fn deliver_best_effort(
         &mut self,
         push: PushId,
@@ -40,8 +42,8 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Adds a message to the burst, which is delivered by the end of the batch at the latest, to every matching
-    /// subscriber of this shard. This needs neither a leader nor a lease.
+    /// Adds a message to the burst. By the end of the batch at the latest, the burst is delivered to every
+    /// matching subscriber of this shard. That needs neither a leader nor a lease.
     pub(super) fn gather(&mut self, message: Transient) {
         if !self.burst.takes(&message) {
             self.deliver_burst();
@@ -85,8 +87,8 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Queues messages on one topic for the subscriptions that are being committed. Only a message with a log position
-    /// can be known to follow the commit, so the others are skipped.
+    /// Queues messages on one topic for the subscriptions that are being committed. Messages without a log
+    /// position are skipped, because the session could not tell whether they were published after the commit.
     fn queue_for_pending(&mut self, messages: &[Transient]) {
         for message in messages.iter().filter(|message| message.untracked.order.is_set()) {
             let slots = self.subscriptions.matching(message.place(), Matching::Pending);
@@ -95,7 +97,6 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Delivers a message to these members of shared subscriptions.
     pub(super) fn deliver_to_members(&mut self, message: Transient, members: &[TerminalNo]) {
         let message = [message];
         for no in members {
@@ -148,7 +149,8 @@ impl<T: Transport> Shard<T> {
         self.deliver_queued_without_lease(slot);
     }
 
-    /// Writes queued QoS 0 messages while [`Shard::moment`] gives the session no room for lack of a lease.
+    /// Writes queued QoS 0 messages if the edge has no lease. They need none, but [`Shard::moment`] then
+    /// gives the session no room.
     pub(super) fn deliver_queued_without_lease(&mut self, slot: u32) {
         if !self.may_write_pushes() {
             let room = self.room_below(TRANSIENT_ROOM, slot);

@@ -8,13 +8,12 @@ use rustls::pki_types::CertificateDer;
 
 use crate::listener::Kind;
 
-/// A connection whose handshakes are done. No method blocks: after `WouldBlock`, the shard waits until its driver
-/// wakes the connection. The provided methods are right for plain TCP. Dropping the transport closes it.
+/// A connection whose handshakes are done. No method blocks: after `WouldBlock`, the shard waits until its
+/// driver wakes the connection. The default implementations suit plain TCP. Dropping the transport closes it.
 pub trait Transport {
     /// Returns the kind of the listener that accepted the connection.
     fn kind(&self) -> Kind;
 
-    /// Returns the terminal's address.
     fn peer(&self) -> SocketAddr;
 
     /// Appends what has arrived, up to `len_max` bytes or a little more. `Ok(0)` is the end of the stream.

@@ -5,8 +5,9 @@ use cluster_proto::EdgeMs;
 /// The number of buckets. A deadline beyond them fires early, from the last bucket, and is then armed again.
 const TICKS: usize = 256;
 
-/// One bucket of keys per tick. An entry only prompts the shard to check the connection's own deadline, so postponing a
-/// deadline costs nothing, and entries are never cancelled.
+/// A timer wheel with one bucket of keys per tick. When an entry fires, the shard only checks the
+/// connection's real deadline. Postponing a deadline therefore needs no change to the wheel, and entries are
+/// never cancelled.
 #[derive(Debug)]
 pub(crate) struct Wheel<K> {
     buckets: Vec<Vec<K>>,
@@ -33,7 +34,6 @@ impl<K> Wheel<K> {
         self.buckets.iter().map(Vec::len).sum()
     }
 
-    /// Removes and returns the keys that are due.
     pub(crate) fn advance(&mut self, now_ms: EdgeMs) -> Vec<K> {
         let mut due = Vec::new();
         let upto = now_ms.0 / self.tick_ms;

@@ -26,7 +26,8 @@ pub(in crate::shard) struct Refused {
 }
 
 impl Refused {
-    /// Refuses a client behind a trusted proxy, which would consider the edge down if it only closed the connection.
+    /// The refusal of a client behind a trusted proxy that exceeds the limits for its address. If the edge
+    /// only closed the connection, the proxy would consider the edge down.
     pub(in crate::shard) const TOO_MANY: Self = Self {
         status: "429 Too Many Requests",
         header: "Retry-After: 1\r\nAccess-Control-Allow-Origin: *\r\n",
@@ -81,7 +82,6 @@ impl Request {
     }
 }
 
-/// Validates a complete request, and returns the response.
 fn answer(request: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut parsed = httparse::Request::new(&mut headers);

@@ -30,7 +30,6 @@ const CONTROL_LEN_MAX: u64 = 125;
 /// The WebSocket of one connection, from the end of its handshake.
 #[derive(Debug)]
 pub(super) struct WebSocket {
-    /// The maximum payload length of a received frame.
     frame_len_max: u64,
     input: Input,
     /// Whether the next data frame must continue a fragmented message.
@@ -47,11 +46,8 @@ pub(super) struct WebSocket {
 
 #[derive(Debug)]
 enum Input {
-    /// Part of a header.
     Header { bytes: [u8; HEADER_LEN_MAX], len: usize },
-    /// Inside the payload of a data frame.
     Payload { mask: [u8; 4], left: u64 },
-    /// Inside a control frame.
     Control { opcode: Control, mask: [u8; 4], left: usize, payload: Vec<u8> },
 }
 
@@ -75,8 +71,6 @@ impl WebSocket {
     pub(super) fn has_ended(&self) -> bool {
         self.has_ended
     }
-
-    // ------------------------------------------------------------ reading
 
     /// Decodes frames in place, moves their payload to the front of `bytes`, and returns its length. Queues the
     /// responses to control frames. On a protocol violation, queues a Close frame with its code and returns an error.
@@ -169,7 +163,6 @@ impl WebSocket {
         Ok(())
     }
 
-    /// Handles the current control frame, if it is complete.
     fn finish_control(&mut self) {
         let Input::Control { left: 0, .. } = self.input else { return };
         let Input::Control { opcode, mut mask, mut payload, .. } =
@@ -193,10 +186,9 @@ impl WebSocket {
         }
     }
 
-    // ------------------------------------------------------------ writing
-
-    /// Writes `bytes` as a binary frame, and returns how many were written. The next call must begin with the rest,
-    /// which the frame's header has announced. `write` gets a prefix and the payload, and returns their total written.
+    /// Writes `bytes` as a binary frame, and returns how many of them were written. The next call must begin
+    /// with the unwritten rest, because the frame's header has announced the full length. `write` is given
+    /// the pending header bytes and the payload, and returns how many it wrote of both together.
     pub(super) fn write(
         &mut self,
         bytes: &[u8],
@@ -236,7 +228,6 @@ impl WebSocket {
         Ok(())
     }
 
-    /// Returns whether [`WebSocket::flush`] has anything to write.
     pub(super) fn wants_write(&self) -> bool {
         !self.head.is_empty() || (self.pong.is_some() && self.out_left == 0)
     }

@@ -15,7 +15,6 @@ use super::*;
 
 const FRAME_LEN_MAX: u64 = 1 << 20;
 
-/// An in-memory connection for the client.
 #[derive(Debug, Default)]
 struct Wire {
     to_server: Vec<u8>,
@@ -72,7 +71,6 @@ fn decode(socket: &mut WebSocket, bytes: &[u8], len: usize) -> io::Result<Vec<u8
     Ok(decoded)
 }
 
-/// Flushes the socket, and returns the bytes written.
 fn flushed(socket: &mut WebSocket) -> Vec<u8> {
     let mut sent = Vec::new();
     let write = |bytes: &[u8]| {
@@ -193,7 +191,7 @@ fn a_broken_rule_ends_the_connection_with_its_code() {
 }
 
 #[test]
-fn a_goodbye_is_answered_with_its_code_and_ends_the_stream() {
+fn a_close_frame_is_echoed_with_its_code_and_ends_the_stream() {
     let mut socket = WebSocket::new(FRAME_LEN_MAX);
     let bytes =
         [frame(0x82, b"last"), frame(0x88, &[0x03, 0xE8, b'b', b'y', b'e']), frame(0x82, b"late")].concat();

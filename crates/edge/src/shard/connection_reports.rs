@@ -11,7 +11,7 @@ use crate::{
     metrics::{self, AppEvent},
 };
 
-/// The terminal that an unanswered CONNECT is for.
+/// The terminal that a client claims to be, until its CONNECT is accepted or refused.
 #[derive(Debug)]
 pub(super) struct Claim {
     serial: u64,
@@ -22,7 +22,7 @@ pub(super) struct Claim {
 
 impl<T: Transport> Shard<T> {
     /// Records which terminal a CONNECT claims to be. `own` is the shard's result, before any login step.
-    pub(super) fn note_claim(
+    pub(super) fn record_claim(
         &mut self,
         slot: u32,
         credentials: &Credentials,
@@ -37,7 +37,7 @@ impl<T: Transport> Shard<T> {
                 self.authenticator.holder(&self.shared, token)
             }
             (Err(AuthRefusal::Denied(_)), None) => {
-                let name = self.shown(slot).and_then(|shown| shown.common_name.as_deref());
+                let name = self.certificate_of(slot).and_then(|shown| shown.common_name.as_deref());
                 name.and_then(|name| TerminalId::new(name).ok()).map(|id| (AppId::DEFAULT, id))
             }
             (Err(_), _) => None,
@@ -47,7 +47,8 @@ impl<T: Transport> Shard<T> {
         self.set_claim(slot, whose, is_proven);
     }
 
-    /// With login steps, a client without a user name may belong to any app.
+    /// Returns the app that the user name of a CONNECT selects. No user name selects the default app, unless
+    /// there are login steps: the client may then belong to any app.
     fn named_app(&self, credentials: &Credentials) -> Option<AppId> {
         match credentials.user_name.as_deref() {
             Some("default") => Some(AppId::DEFAULT),
@@ -58,8 +59,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Records a refusal by login steps only if they all belong to one app, so that no other app learns the address.
-    pub(super) fn note_attribution(
+    /// Updates the claim with the result of the login steps. If steps of several apps have refused the
+    /// client, the claim is removed, so that no app learns the address of another app's device.
+    pub(super) fn record_attribution(
         &mut self,
         slot: u32,
         attribution: &Attribution,
@@ -89,14 +91,12 @@ impl<T: Transport> Shard<T> {
         };
     }
 
-    /// Reports a connection that CONNACK has accepted.
-    pub(super) fn note_accepted(&mut self, slot: u32) {
+    pub(super) fn report_accepted(&mut self, slot: u32) {
         self.claims.remove(&slot);
         self.count_for_app(slot, AppEvent::Connect, 1);
-        self.note(self.accepted(slot, None));
+        self.queue_update(self.accepted(slot, None));
     }
 
-    /// Counts events for the app of an accepted connection.
     pub(super) fn count_for_app(&mut self, slot: u32, event: AppEvent, count: u64) {
         if let Some(grant) =
             self.connections.get(slot as usize).and_then(|connection| connection.session.grant())
@@ -106,11 +106,11 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Reports the end of an accepted connection, or the refusal of a CONNECT.
-    pub(super) fn note_closed(&mut self, slot: u32, cause: CloseCause) {
+    pub(super) fn report_closed(&mut self, slot: u32, cause: CloseCause) {
         let claim = self.claims.remove(&slot);
         let Some(connection) = self.connections.get(slot as usize) else { return };
         if connection.counted {
-            return self.note(self.accepted(slot, Some(cause)));
+            return self.queue_update(self.accepted(slot, Some(cause)));
         }
         let claim =
             claim.filter(|claim| claim.serial == connection.serial && cause.connack_reason().is_some());
@@ -124,7 +124,7 @@ impl<T: Transport> Shard<T> {
             cause,
             is_proven,
         };
-        self.note(claim.zip(self.peer_of(slot)).map(refused));
+        self.queue_update(claim.zip(self.peer_of(slot)).map(refused));
     }
 
     /// Returns the record of an accepted connection, or `None` if its client is not registered.
@@ -154,8 +154,9 @@ impl<T: Transport> Shard<T> {
         })
     }
 
-    /// Queues a record for the hub. Refusals are dropped if the hub is behind; the connections bound the other records.
-    fn note(&mut self, update: Option<ConnectionUpdate>) {
+    /// Queues an update for the hub. Refusals are dropped if the hub is behind. The other updates need no
+    /// limit, because each accepted connection causes only two.
+    fn queue_update(&mut self, update: Option<ConnectionUpdate>) {
         match update {
             Some(ConnectionUpdate::Refused { .. }) if self.to_hub.len() >= GATHERED_TRANSIENT_MAX / 2 => {
                 metrics::record_dropped("refusal");
