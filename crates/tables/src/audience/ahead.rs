@@ -1,7 +1,8 @@
 //! Resolves costly audiences ahead of apply, on a snapshot of the leader's tables.
 //!
-//! The result goes into the log. The push then counts as accepted at the time of the snapshot: apply leaves out the
-//! terminals that have lost such pushes since, because they were deleted, lost their user or unsubscribed.
+//! The result goes into the log, and the push counts as accepted at the time of the snapshot. So apply leaves
+//! out the terminals that were deleted, lost their user or unsubscribed since then. They would have lost the
+//! push if it had really been accepted at that time.
 
 use cluster_proto::{
     AppId, Audience, Feature, Message, PushId, PushKind, TerminalSet,
@@ -33,10 +34,10 @@ const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 /// The size limit for a resolved late audience, whose command has no message. The sets of terminals with the push in
 /// flight, which that command may carry, count towards it.
 const LATE_SIZE_MAX: usize = PROPOSAL_LEN_MAX - 64 * 1024;
-/// The cost of looking up a terminal id or an alias.
+/// The cost, in rows, of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
-/// Many pushes share an entry, so an audience that reads every terminal may use only the entry's budget divided by this
-/// number.
+/// An audience that must read every terminal may use only 1/`PUSHES_PER_STEP` of an entry's budget, because
+/// many pushes share an entry.
 const PUSHES_PER_STEP: u64 = 16;
 
 impl Tables {
@@ -53,8 +54,8 @@ impl Tables {
         self.ask(|view| Ok(saved::expanded(view, app, audience)?.is_ok_and(|it| mentions_campaign(&it))))
     }
 
-    /// Returns whether an entry must be committed before an audience is resolved ahead. A snapshot has the time of its
-    /// last entry, so on an idle cluster apply would find the result too old.
+    /// Returns whether the leader must commit an entry before it resolves an audience ahead. A snapshot has
+    /// the time of its last entry, so on an idle cluster apply would reject the result as too old.
     pub fn is_too_idle_to_resolve(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.applied().at_ms) >= departures::KEPT_MS / 5
     }
@@ -108,8 +109,8 @@ fn rows_in_apply(view: &View, app: AppId, audience: &Audience) -> Result<Option<
         return Ok(Some(0));
     }
     let for_names = audience.names() as u64 * ROWS_PER_NAME;
-    // One name is always resolved in apply, because a push that waits for one user must not get its audience from a
-    // snapshot that lacks the new device.
+    // An audience of one name is always resolved in apply. A push that waits for a user's first device could
+    // otherwise get its audience from a snapshot that lacks that device.
     if for_names > step_rows.max(ROWS_PER_NAME) || mentions_campaign(&audience) {
         return Ok(None);
     }

@@ -1,9 +1,10 @@
-//! Widens an audience by the terminals that may come to match it as the pushes that it names progress.
+//! Widens an audience by the terminals that may match it later.
 
 use cluster_proto::{Audience, campaign::Who};
 
-/// Returns an audience that also selects the terminals that may come to match `audience` as the pushes that it names
-/// progress. Saved audiences must have been expanded.
+/// Returns an audience that also selects the terminals that may match `audience` later, as the pushes that it
+/// refers to progress. For example, `delivered:P` becomes `pending:P or delivered:P`. Saved audiences must
+/// have been expanded.
 pub(super) fn widened(audience: &Audience) -> Audience {
     bound(audience, true)
 }

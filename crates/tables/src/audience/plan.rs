@@ -63,8 +63,9 @@ pub(super) fn evaluate(
             let mut resolved = Resolved::of(plan.among_registered(source, &given)?.into());
             if !given.subscribers.is_empty() && source.marks_subscribers() {
                 let given = Given { subscribers: BTreeMap::new(), ..given };
-                // A plan evaluates its `users` terms when it is built, with the subscribers. If one of them mentions
-                // the topic, the plan must be built again without them.
+                // Find the terminals that are selected only as subscribers, by evaluating the audience again
+                // without any. A plan evaluates its `users` terms when it is built, so it must be rebuilt if
+                // one of them mentions the topic.
                 let is_stale =
                     audience.mentions(&|part| matches!(part, Audience::Users(of) if of.mentions_topic()));
                 let fresh = is_stale.then(|| Plan::new(source, audience, about, &given)).transpose()?;
@@ -121,9 +122,7 @@ enum Plan {
     Set(BTreeMap<u16, RoaringBitmap>),
     /// The key prefix of an index that has one row per block.
     Rows(Key),
-    /// The terminals that a broad push was delivered to.
     Delivered(PushId),
-    /// The terminals that a broad push is pending for.
     Pending(Box<PushSets>),
     /// The terminals that sent this application receipt for a broad push.
     Reported(PushId, AppReceipt),
@@ -342,8 +341,8 @@ impl Plan {
             Self::Delivered(push) => part & tables.block(*push, block)?.in_state(State::Delivered),
             Self::Pending(push) => sign_outs::without_taken(tables, push, push.pending_of(tables, part)?)?,
             Self::Reported(push, what) => part & tables.block(*push, block)?.reported(*what),
-            // A block holds either only registered or only temporary numbers, and `part` has no deleted terminal,
-            // whether it came from the registered terminals or from the subscribers.
+            // `part` never has a deleted terminal, and a block has either only registered or only temporary
+            // numbers. So the block's first number decides for all of `part`.
             Self::Registered if TerminalNo(u32::from(block) << 16).is_registered() => part.clone(),
             Self::Registered => RoaringBitmap::new(),
             Self::Subscribers => of(&given.subscribers),
@@ -373,8 +372,8 @@ impl Plan {
     }
 }
 
-/// Returns the tag key `a<` for the comparison `tag:a<=1` (and likewise for `>=`) if the app has such a key, because
-/// the same text also means the tag `a<` with the value `1`.
+/// Resolves an ambiguity: `tag:a<=1` is a comparison, but could also mean the tag key `a<` with the value
+/// `1`. Returns that key if the app has it. The same applies to `>=`.
 pub(super) fn key_with_sign(
     tables: &impl Read,
     app: AppId,
@@ -396,8 +395,10 @@ fn push_of(tables: &impl Read, app: AppId, push: PushId) -> Result<PushSets, Sto
 fn with_status(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<RoaringBitmap, StoreError> {
     let marked = |mark| WakeSet::Marked(mark).all(tables, push.id);
     match leaf {
-        Audience::Delivered(_) => push.whole(tables, State::Delivered),
-        Audience::Pending(_) => sign_outs::without_taken(tables, push, push.whole(tables, State::Pending)?),
+        Audience::Delivered(_) => push.all_in_state(tables, State::Delivered),
+        Audience::Pending(_) => {
+            sign_outs::without_taken(tables, push, push.all_in_state(tables, State::Pending)?)
+        }
         Audience::Reported(_, what) => push.reported(tables, *what),
         Audience::Woken(_) => marked(Mark::Woken),
         Audience::Unwakeable(_) => Unwakeable::ALL.into_iter().map(Mark::Unwakeable).map(marked).union(),

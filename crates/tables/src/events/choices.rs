@@ -19,11 +19,11 @@ use crate::{
 
 /// The bytes of filters that each app may choose regardless of other apps' choices, from level 8 on.
 const OWN_LEN: usize = 2 * 1024;
-/// The size limit of all apps' choices, including the `OWN_LEN` of each: enough for 2,048 apps, and less than a frame.
+/// The size limit of all apps' choices together, including each app's `OWN_LEN`. It is enough for 2,048 apps,
+/// and fits into one frame.
 const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {
-    /// Returns the kinds of events that each app has chosen to record.
     pub fn event_choices(&self) -> Choices {
         self.ask(all)
     }

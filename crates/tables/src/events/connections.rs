@@ -112,7 +112,7 @@ pub(crate) fn end_lost(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreEr
     let Some(key) = txn.keys(&keys::lost_lives(), 1)?.pop() else { return Ok(Applied::Done) };
     let (edge, life) = keys::life_of(&key).ok_or_else(|| StoreError::damaged("lost edge", &key))?;
     let all = keys::all_open_at(edge, life);
-    // Continue after the last connection, to avoid the tombstones of those already deleted.
+    // Continue after the last connection that was closed, to skip the tombstones before it.
     let LostUpto(upto) = txn.read(&key)?.unwrap_or_default();
     let from = upto.map_or_else(|| all.clone(), |(app, id)| keys::open_at(edge, life, app, &id));
     let mut lost = Vec::new();

@@ -26,19 +26,19 @@ use crate::{
     },
 };
 
-/// The maximum bytes of events that one command removes, because it has to read them.
+/// The most bytes of events that one command removes, because it must read what it removes.
 const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
 /// Reading this many bytes of an event is charged to the budget as one row. Apply depends on this.
 const BYTES_PER_ROW: usize = 2_048;
 
-/// A page of an app's event stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventPage {
     /// The events with their ids, oldest first.
     pub events: Vec<(u64, Event)>,
     /// Whether events between the cursor and this page were removed, or may have been lost.
     pub has_missed: bool,
-    /// The periods that restores and recoveries have lost between the cursor and this page, merged into one gap.
+    /// The period whose events a restore or recovery has lost between the cursor and this page. Several
+    /// periods are merged into one.
     pub lost: Option<Gap>,
     /// The id after which the next page begins.
     pub upto: u64,
@@ -47,17 +47,14 @@ pub struct EventPage {
 }
 
 impl Tables {
-    /// Returns the cursor before the oldest stored event of an app.
     pub fn events_begin(&self, app: AppId) -> StreamCursor {
         StreamCursor::events(app, self.ask(|view| begin(view, app)))
     }
 
-    /// Returns the cursor after the newest event of an app.
     pub fn events_end(&self, app: AppId) -> StreamCursor {
         StreamCursor::events(app, self.ask(|view| end(view, app)))
     }
 
-    /// Returns the page of events that follows a cursor.
     pub fn events(&self, from: StreamCursor, limits: PageLimits) -> EventPage {
         let page = self.ask_snapshot(|tables| page(tables, from.app(), from.index(), limits).map(Some));
         page.unwrap_or_else(|| EventPage { upto: from.index(), ..EventPage::default() })
@@ -78,14 +75,14 @@ pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<EventCount, StoreE
     Ok(read(tables, &keys::event_count(app))?.unwrap_or_default())
 }
 
-/// Returns the id after which a reader gets all of an app's stored events, and none of the restores' gaps that precede
-/// them.
+/// Returns the cursor id from which a reader gets all of an app's stored events, without being told of gaps
+/// that restores left before the oldest of them.
 fn begin(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
     let removed = count(tables, app)?.removed;
     Ok(gap_before_next(tables, app, removed)?.map_or(removed, |gap| gap.event))
 }
 
-/// Returns the id after which a reader gets only an app's future events, and none of the gaps of past restores.
+/// Returns the cursor id from which a reader gets only future events, and no gaps of past restores.
 pub(crate) fn end(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
     Ok(count(tables, app)?.last.max(gaps(tables)?.last().map_or(0, |gap| gap.event)))
 }
@@ -239,7 +236,8 @@ pub(crate) fn purge(
             },
         )?;
         if is_empty {
-            // Reset the count even if it disagrees, because the removal of the app may have deleted rows.
+            // No event is left, so reset the count even if it disagrees. The removal of an app deletes rows
+            // without counting.
             (count.removed, count.bytes) = (count.last, 0);
         }
         removed.into_iter().for_each(|key| txn.delete(key));

@@ -28,13 +28,13 @@ use crate::{
     timers,
 };
 
-/// A deadline counts as at least this many terminals of a step. Apply depends on this.
+/// A deadline counts as at least this many terminals against the `limit` of [`step`]. Apply depends on this.
 const DEADLINE_COST: u64 = 8;
-/// With a fallback per user, each terminal counts as this many. Apply depends on this.
+/// With a fallback per user, each terminal counts as this many against that limit. Apply depends on this.
 const USER_COST: u64 = 8;
 
-/// Returns the keys of the earliest due deadlines, of one app or of all, as many as a step of `limit` terminals can
-/// process.
+/// Returns the keys of the earliest due deadlines of `app`, or of all apps. Returns no more than a [`step`]
+/// with this `limit` can process.
 pub(super) fn earliest(
     tables: &impl Read,
     app: Option<AppId>,
@@ -87,7 +87,6 @@ pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<
     Ok(all.len())
 }
 
-/// Removes a deadline from the queue, and [processes](process) it.
 fn take(
     txn: &mut Txn<'_>,
     app: Option<AppId>,
@@ -98,8 +97,8 @@ fn take(
     let due_ms = keys::time_of(&key).ok_or_else(|| StoreError::damaged("deadline key", &key))?;
     let deadline = txn.read::<DeadlineRow>(&key)?;
     let app = if app.is_some() { app } else { timers::owner(txn, Queue::Fallback, &key)? };
-    // While the index of timers by app is being built, the app of a purged push is unknown. Its index row then stays
-    // until that app's next turn.
+    // The app is unknown if the push is purged and the index of timers by app is still being built. The
+    // timer's index row is then left behind, until that app's deadlines are next processed.
     txn.delete_timer(app.unwrap_or(timers::NO_APP), key);
     deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }
@@ -113,9 +112,9 @@ fn process(
     local_minutes: &LocalMinutes,
 ) -> Result<u64, StoreError> {
     let key_at = |due_ms| keys::deadline(due_ms, deadline.push, deadline.ordinal);
-    // The push is gone only if it was recalled, or its app was deleted.
+    // A push can be purged despite an open deadline, for example if it was recalled or its app was deleted.
     let Some((push, mut row)) =
-        PushSets::open_whole(txn, deadline.push)?.zip(deadlines::row(txn, deadline.push)?)
+        PushSets::open_by_own_id(txn, deadline.push)?.zip(deadlines::row(txn, deadline.push)?)
     else {
         deadlines::forget(txn, &deadline);
         return Ok(0);
@@ -159,7 +158,7 @@ fn process(
     if !by_state.is_empty() && held::set_aside(txn, &push, &deadline)? {
         return Ok(cost);
     }
-    users.await_last_chance(txn, &push, &deadline, &mut row, &mut by_state)?;
+    users.postpone_until_released(txn, &push, &deadline, &mut row, &mut by_state)?;
     quiet::postpone(txn, &push, (&deadline, &mut row), (&mut by_state, &users), local_minutes)?;
     outage::postpone(txn, &push, (&deadline, due_ms), &mut row, (&mut by_state, &users))?;
     users.admit(txn, &selection, &mut by_state)?;

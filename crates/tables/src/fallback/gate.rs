@@ -1,4 +1,5 @@
-//! Stores each app's fallback settings, and the state that decides which items of its stream may be posted.
+//! Stores each app's *gate*: its fallback settings, and the budget and pause that decide which items of its
+//! stream may be posted.
 
 use cluster_proto::{
     AppId,
@@ -19,7 +20,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns an app's fallback settings, budget and pause.
     pub fn fallback_gate(&self, app: AppId) -> GateRow {
         self.ask(|view| of(view, app))
     }
@@ -48,8 +48,7 @@ pub(super) fn of(tables: &impl Read, app: AppId) -> Result<GateRow, StoreError> 
     Ok(read(tables, &keys::fallback_gate(app))?.unwrap_or_default())
 }
 
-/// Returns whether deadlines and posts must wait, because the deferred work that holds fallbacks after a loss of data
-/// is unfinished. See [`Tables::is_holding_fallbacks`].
+/// See [`Tables::is_holding_fallbacks`].
 pub(super) fn is_holding(tables: &impl Read) -> Result<bool, StoreError> {
     Ok(!deferred::ordinals(tables, QueueId::Fallbacks)?.is_empty())
 }
@@ -59,7 +58,6 @@ pub(super) fn rank(place: StreamCursor) -> (u64, u64) {
     (place.index(), place.skip())
 }
 
-/// Returns the later of two positions.
 pub(super) fn later(place: StreamCursor, other: Option<StreamCursor>) -> StreamCursor {
     other.filter(|other| rank(*other) > rank(place)).unwrap_or(place)
 }

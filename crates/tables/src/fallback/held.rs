@@ -1,8 +1,11 @@
 //! Holds the unfinished fallbacks after a restore or a loss of data, until an operator decides on them.
 //!
-//! The lost entries may have contained receipts, recalls and posts, and a terminal cannot repeat a receipt while it is
-//! offline or after the push has expired. So the deadlines of a held fallback are still processed, but a deadline that
-//! would hand a terminal over is set aside. Items not known to be posted leave the stream, and get a new deadline.
+//! The lost entries may have contained receipts, recalls and posts to the webhook. A terminal cannot repeat a
+//! lost receipt while it is offline or after the push has expired, so the fallback might hand it over
+//! needlessly.
+//!
+//! The deadlines of a held fallback are still processed, but a deadline that would hand a terminal over is
+//! set aside. Items that are not known to be posted leave the stream, and get a new deadline.
 
 use cluster_proto::{
     AppId, DropReason, Feature, PushId, State,
@@ -29,16 +32,13 @@ const ROWS_PER_ITEM: usize = 8;
 /// A listing skips at most this many pushes whose fallbacks have ended since they were held.
 const SKIPPED_MAX: usize = 10_000;
 
-/// A push whose fallback is held.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldFallback {
-    /// The push's id.
     pub push: PushId,
     /// When the push was accepted, in true time.
     pub accepted_ms: u64,
     /// When the push expires, in true time.
     pub expires_ms: u64,
-    /// The number of terminals in the audience.
     pub audience: u64,
     /// The number of terminals that are known to have the push.
     pub delivered: u64,
@@ -82,7 +82,6 @@ impl Tables {
         })
     }
 
-    /// Returns whether a push's fallback was held and then discarded.
     pub fn is_fallback_discarded(&self, push: PushId) -> bool {
         self.ask(|view| Ok(view.get(&keys::discarded_fallback(push))?.is_some()))
     }
@@ -108,7 +107,7 @@ pub(crate) fn is_needed(txn: &Txn<'_>) -> Result<bool, StoreError> {
     Ok(false)
 }
 
-/// Starts holding the unfinished fallbacks of all pushes so far.
+/// Starts holding the unfinished fallbacks of all existing pushes, as deferred work.
 pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if !txn.has(Feature::FallbackControl) || !txn.agreed.has_fallbacks {
         return Ok(());
@@ -143,8 +142,9 @@ pub(crate) fn step(txn: &mut Txn<'_>, upto: PushId, cursor: &Key) -> Result<Rest
     Ok(rest)
 }
 
-/// Returns the push if the lost entries may have decided its fallback: it has an open deadline or an unposted batch, or
-/// its release may have continued. A release that is not yet due cannot have begun.
+/// Returns the push if the lost entries may have changed its fallback. That is so if it has an open deadline
+/// or an unposted batch, or if its release may have continued. A release that is not due yet cannot have
+/// continued.
 fn unfinished(txn: &Txn<'_>, push: PushId) -> Result<Option<PushSets>, StoreError> {
     let Some((push, row)) = stream::open(txn, push)? else { return Ok(None) };
     let may_have_continued = push.row.release.is_some_and(|release| match release.phase {
@@ -193,8 +193,8 @@ pub(super) fn set_aside(
     Ok(is_held)
 }
 
-/// Stops holding a push's fallback unless more waves follow, because nothing remains to decide. Must be called when the
-/// push has no open deadline left.
+/// Stops holding a push's fallback if its release is done, because the operator then has nothing left to
+/// decide. Must be called when the push has no open deadline left.
 pub(super) fn end_if_released(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if is_released(push) && is_held(txn, push)? {
         txn.delete(keys::held_fallback(push.row.app, push.id));

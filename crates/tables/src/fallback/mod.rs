@@ -41,7 +41,6 @@ use super::{
 use crate::{Applied, Queue, timers};
 
 impl Tables {
-    /// Returns whether any push has had a fallback.
     pub fn has_fallbacks(&self) -> bool {
         self.view().agreed.has_fallbacks
     }
@@ -76,12 +75,10 @@ impl Tables {
         self.ask(|view| names::count(view, push)).is_some()
     }
 
-    /// Returns the terminals that a push has handed over.
     pub fn handed_over(&self, push: PushId) -> TerminalSet {
         self.ask_snapshot(|tables| WakeSet::HandedOver.all(tables, push)).into()
     }
 
-    /// Returns whether a push has handed this terminal over.
     pub fn is_handed_over(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask(|view| WakeSet::HandedOver.block(view, push, no.block())).contains(no.0)
     }

@@ -1,7 +1,7 @@
 //! Finds the pushes that have a collapse key and [name](super::names) a user.
 //!
-//! A row is a sorted array of the names' big-endian hashes. A short list has one row for each name, and a long one is
-//! spread over [`BUCKETS`] rows.
+//! A row is a sorted array of the names' big-endian hashes. A push with few names has one row for each name,
+//! keyed by its hash. The names of any other push are spread over [`BUCKETS`] rows.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ use crate::{
 
 /// The number of rows over which a long list of names is spread. A list with up to this many names is short.
 pub(super) const BUCKETS: u64 = 256;
-/// The most newer pushes that are examined for a name. The limit applies separately to short and long lists.
+/// The most newer pushes that are examined for a name. The limit applies once to pushes with short lists of
+/// names, and once to those with long lists.
 const NEWER_MAX: u64 = 64;
 
 /// Hashes a name. The top bit is set, so that a hash never equals a bucket number.
@@ -52,7 +53,6 @@ pub(super) fn index_keys(push: &PushSets, names: Option<&[String]>) -> Vec<Key> 
     rows.into_iter().map(|row| keys::keyed_name(keyed.app, keyed.key, row, push.id)).collect()
 }
 
-/// Removes an erased name from the index.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets, name: &str) -> Result<(), StoreError> {
     let (Some(keyed), hash) = (push.keyed(), hash(name)) else { return Ok(()) };
     let [own, bucket] =

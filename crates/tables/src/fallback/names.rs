@@ -1,7 +1,7 @@
 //! Stores the aliases that a push's audience names, if the push's fallback is per user.
 //!
-//! Each name gets a number that no terminal has, under which it passes through deadlines and the stream like a
-//! terminal. So a user is handed over even without a device.
+//! Each name gets a stand-in number that no terminal has. Under that number, it passes through deadlines and
+//! the stream like a terminal. So a user is handed over even without a device.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ const ROW_LEN: u32 = name_index::BUCKETS as u32;
 /// Returns the keys of all rows about the names of a push.
 pub(super) fn stored_keys(txn: &Txn<'_>, push: &PushSets) -> Result<Vec<Key>, StoreError> {
     let mut all = txn.keys(&keys::fallback_per_user(push.id), usize::MAX)?;
-    // The first key is that of the count.
+    // The first key holds the count of names, and the others hold the names.
     if all.len() > 1 && push.keyed().is_some() {
         let only: Option<NamedUsers> = if all.len() == 2 { txn.read(&all[1])? } else { None };
         all.extend(name_index::index_keys(push, only.as_ref().map(|names| &names.0[..])));
@@ -52,7 +52,7 @@ pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, names: BTreeSet<String>) -
     for (ordinal, some) in (0..).zip(names.chunks(ROW_LEN as usize)) {
         txn.put(keys::named_users(push, ordinal), &NamedUsers(some.to_vec()));
     }
-    match PushSets::open_whole(txn, push)?.filter(|_| count > 0) {
+    match PushSets::open_by_own_id(txn, push)?.filter(|_| count > 0) {
         Some(push) => {
             name_index::index(txn, &push, &names);
             let numbers: RoaringBitmap = (NO_TERMINAL_FIRST..NO_TERMINAL_FIRST + count).collect();
@@ -103,7 +103,7 @@ pub(super) fn of(
 /// Replaces the erased names of a push with empty strings, and returns how many names it has in all.
 pub(crate) fn remove_erased(txn: &mut Txn<'_>, push: &PushSets, erased: Erased) -> Result<usize, StoreError> {
     let mut count = 0;
-    // The first key is that of the count.
+    // Skip the first key, which holds the count of names.
     for key in txn.keys(&keys::fallback_per_user(push.id), usize::MAX)?.into_iter().skip(1) {
         let (NamedUsers(mut names), mut is_changed) = (txn.read(&key)?.unwrap_or_default(), false);
         for name in &mut names {

@@ -1,4 +1,5 @@
-//! Applies collapse keys to [named users](super::names), who may have no terminal for which a push could be superseded.
+//! Applies collapse keys to [named users](super::names). `push::supersede` cannot do that, because it works
+//! on terminals, and such a user may have none.
 //!
 //! A name is dropped at its deadline if a newer push with the same collapse key will hand that user over instead.
 
@@ -15,21 +16,21 @@ use crate::{
     terminal::categories,
 };
 
-/// The cost, in terminals of a step, of examining a newer push. Reading a row of the index costs one.
-/// Apply depends on this.
+/// Examining a newer push counts as this many terminals against the limit of `due::step`. Reading a row of
+/// the index counts as one. Apply depends on this.
 const PUSH_COST: u64 = 8;
 
-/// The named candidates that one step has examined.
 #[derive(Debug, Default)]
 pub(super) struct Examined {
-    /// The candidates for whom no newer push takes the place of this one, with their names.
+    /// The stand-in numbers and names of the users for whom no newer push replaces this one.
     pub(super) names: Vec<(u32, String)>,
-    /// The first candidate that is left for the next step.
+    /// The first stand-in number that was not examined, because the limit was reached.
     pub(super) next: Option<u32>,
     pub(super) cost: u64,
 }
 
-/// Examines the `named` candidates in ascending order, until that has cost `limit`.
+/// Checks for each stand-in number in `named` whether a newer push replaces this one for that user. Goes in
+/// ascending order, and stops once the cost exceeds `limit`.
 pub(super) fn examine(
     txn: &Txn<'_>,
     push: &PushSets,
@@ -65,21 +66,22 @@ pub(super) fn examine(
     Ok(examined)
 }
 
-/// Returns whether a push that waited for a device was replaced, either before its release was due or by a push that
-/// its user is sure to get.
+/// Returns whether a push that waited for a device needs no fallback, because a newer push has replaced it.
+/// That is so if it was replaced before its release was due, or by a push that its user is sure to get.
 fn is_replaced_while_waiting(txn: &Txn<'_>, push: &PushSets) -> Result<bool, StoreError> {
     let Some(id) = push.row.replaced_by.filter(|_| push.row.audience_len == 0) else { return Ok(false) };
     // Being replaced settled the push, so `settled_at_ms` is the time of the replacement.
     if push.row.settled_at_ms.is_some_and(|at_ms| at_ms < released_ms(push)) {
         return Ok(true);
     }
-    PushSets::open_whole(txn, id)?.map_or(Ok(false), |newer| is_for_same_users(txn, push, &newer))
+    PushSets::open_by_own_id(txn, id)?.map_or(Ok(false), |newer| is_for_same_users(txn, push, &newer))
 }
 
-/// Returns whether the fallback of the push `id` replaces that of `older` for the users that both name. For that, `id`
-/// must be fully released, not before `older`, and not called off, and neither push may go by local time.
+/// Returns whether the fallback of the push `id` replaces that of `older` for the users that both name. The
+/// push `id` must be fully released, and no earlier than `older`. It must not be recalled or discarded, and
+/// neither push may have a local time.
 fn takes_place(txn: &Txn<'_>, older: &PushSets, id: PushId) -> Result<bool, StoreError> {
-    let Some(newer) = PushSets::open_whole(txn, id)? else { return Ok(false) };
+    let Some(newer) = PushSets::open_by_own_id(txn, id)? else { return Ok(false) };
     Ok(newer.row.release.is_none_or(|release| release.phase == ReleasePhase::Done)
         && (released_ms(older)..=txn.now_ms()).contains(&released_ms(&newer))
         && local_time::of(txn, &newer)?.is_none()

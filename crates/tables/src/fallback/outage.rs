@@ -27,8 +27,8 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// The bounds of the default wait after an outage, which is otherwise the fallback's own delay. Clients back off for up
-/// to 30 s, and quiet hours promise 5 minutes.
+/// The default wait after an outage is the fallback's own delay, clamped to this range. The minimum covers
+/// clients that back off for up to 30 s. The maximum is the 5 minutes that quiet hours promise.
 const DEFAULT_WAIT_MS: RangeInclusive<u64> = 60_000..=300_000;
 /// How often a terminal's deadline may be postponed.
 const WAITS_MAX: u64 = 5;
@@ -91,7 +91,8 @@ pub(super) fn postpone(
     Ok(())
 }
 
-/// Returns those of `terminals` that were without service after `from_ms`, and when that was last the case.
+/// Returns those of `terminals` that an outage or a lost edge has affected after `from_ms`, and the time of
+/// the latest such event.
 fn affected_after(
     txn: &Txn<'_>,
     terminals: TerminalSet,

@@ -21,11 +21,11 @@ use crate::{
 
 /// The longest wait after quiet hours. Apply depends on this.
 const WAIT_MAX_MINUTES: u64 = 60;
-/// The longest time for which the quiet hours of a user's other devices postpone a hand-over. It is limited because
-/// together they may cover the whole day. Apply depends on this.
+/// The longest time for which the quiet hours of a user's other devices postpone a hand-over. Without a
+/// limit, several devices' quiet hours could together cover the whole day. Apply depends on this.
 const OTHER_DEVICES_MAX_MS: u64 = 24 * 60 * MINUTE_MS;
 
-/// The minute of the day by time zone, as the leader saw it.
+/// The current minute of the day in each time zone, as computed by the leader when it proposed the command.
 pub(super) type LocalMinutes = BTreeMap<String, u16>;
 
 /// Returns those of `terminals` for which an ordinary push has superseded this urgent one. Omits the terminals that are

@@ -19,7 +19,6 @@ use crate::{
     terminal::{opt_out, wake_address},
 };
 
-/// The push and the settings that decide which terminals one deadline hands over.
 pub(super) struct Selection<'a> {
     pub(super) push: &'a PushSets,
     pub(super) row: FallbackRow,
@@ -27,9 +26,11 @@ pub(super) struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// Returns whether the fallback can hand over nobody any more. That is so if the push is recalled, is about to be
-    /// because its release has halted, or belongs to a deleted app, or if the fallback was discarded. It is also so if
-    /// the push expired before its first wave, unless named users or missed time zones have a deadline.
+    /// Returns whether the fallback can no longer hand anybody over. That is so in these cases:
+    ///
+    /// - The push is recalled, or is about to be because its release has halted.
+    /// - Its app is deleted, or its fallback was discarded.
+    /// - It expired before its first wave, unless named users or missed time zones have a deadline.
     pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
         let is_stopped = match self.push.row.release {
             Some(release) if matches!(release.phase, ReleasePhase::Halted(_)) => true,
@@ -44,8 +45,8 @@ impl Selection<'_> {
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
-    /// Returns whether a push with no wave yet has missed its local time in some zone. It then has a deadline besides
-    /// that of the terminals over their quota.
+    /// Returns whether a push that has no wave yet has missed its local time in some zone. Without waves,
+    /// only missed zones and terminals over their quota create deadlines, and the latter create exactly one.
     fn has_missed_zones(&self) -> bool {
         self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }
@@ -65,7 +66,9 @@ impl Selection<'_> {
                 || is_for_over_quota == (*state == State::Dropped(DropReason::OverQuota))
         };
         let mut by_state = Vec::new();
-        for state in State::ALL.into_iter().filter(|state| is_still_meant(*state)).filter(has_this_deadline) {
+        for state in
+            State::ALL.into_iter().filter(|state| still_needs_message(*state)).filter(has_this_deadline)
+        {
             let chosen = self.contactable(tables, self.in_state(tables, &unreached, state)?)?;
             let chosen: TerminalSet = chosen.into_iter().map(|(no, _)| no).collect();
             if !chosen.is_empty() {
@@ -84,7 +87,8 @@ impl Selection<'_> {
         self.contactable(tables, terminals - self.reached_anywhere(tables, terminals)?)
     }
 
-    /// Returns those of `terminals` that still exist, have the same user, have not opted out, and are not replaced.
+    /// Returns those of `terminals` that still exist, have the same user, have not opted out, and have not
+    /// been replaced by another terminal ([`Self::is_replaced`]).
     fn contactable(
         &self,
         tables: &impl Read,
@@ -110,8 +114,9 @@ impl Selection<'_> {
         opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals.clone().into())
     }
 
-    /// Returns whether this terminal's device has since become another terminal, with no other user, that is in the
-    /// push's audience or has opted out. A fallback for this terminal is then needless.
+    /// Returns whether the terminal needs no fallback, because its device has since registered as another
+    /// terminal. That terminal must not have a different user, and must be in the push's audience or have
+    /// opted out.
     fn is_replaced(
         &self,
         tables: &impl Read,
@@ -143,8 +148,9 @@ impl Selection<'_> {
         enough::reached_on_any_device(tables, self.push, terminals, |set| self.reached(tables, set))
     }
 
-    /// Returns whether no user has left the terminal since it was selected. A change in the selecting command itself
-    /// does not count: that command releases waiting pushes afterwards, so they are for the new user.
+    /// Returns whether no user has left the terminal since the push selected it. A change of user in the very
+    /// command that selected it does not count. Such a command first changes the user, and then releases the
+    /// pushes that waited for the new user.
     pub(super) fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
         Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at <= self.selected_at))
     }
@@ -175,7 +181,7 @@ impl Selection<'_> {
         state: State,
     ) -> Result<RoaringBitmap, StoreError> {
         if let AudienceRow::Small(_) = self.push.row.audience {
-            return Ok(self.push.whole(tables, state)? & terminals);
+            return Ok(self.push.all_in_state(tables, state)? & terminals);
         }
         let mut found = RoaringBitmap::new();
         for (block, part) in by_block(terminals) {
@@ -207,7 +213,7 @@ pub(super) fn is_called_off(tables: &impl Read, push: &PushSets) -> Result<bool,
 }
 
 /// Returns whether the user of a terminal in this state should still get the message.
-fn is_still_meant(state: State) -> bool {
+fn still_needs_message(state: State) -> bool {
     match state {
         State::Pending | State::Delivered | State::Sent | State::Expired => true,
         State::Cancelled | State::Collapsed => false,

@@ -1,11 +1,11 @@
 //! The stream of the terminals that an app's pushes have handed over.
 //!
-//! It stores only sets of numbers. Ids and aliases are looked up when it is read, which is also when receipts, recalls,
-//! opt-outs, logouts and deletions since the deadline take effect. A batch is purged with its push, and a push is
-//! kept until the webhook has accepted all its batches.
+//! It stores only *batches*, which are sets of terminal numbers. Ids and aliases are looked up when the
+//! stream is read. Receipts, recalls, opt-outs, logouts and deletions since the deadline also take effect
+//! then. A batch is purged with its push, and a push is kept until the webhook has accepted all its batches.
 //!
-//! If the app has a budget of items per period, a log entry charges items to it before they may be read. So a new
-//! leader neither exceeds the budget nor charges a repeated item again.
+//! If the app has a budget of items per period, items can be read only after a log entry has charged them to
+//! the budget. So a new leader neither exceeds the budget nor charges an item twice when it posts it again.
 
 use cluster_proto::{
     AppId, Feature, PushId, State, TerminalId, TerminalNo, TerminalSet,
@@ -41,13 +41,10 @@ const WAIT_MAX_MS: u64 = 30 * 86_400_000;
 /// One terminal or user that a push has handed over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandOver {
-    /// The push's own id.
     pub push: PushId,
-    /// The terminal's number.
     pub no: TerminalNo,
     /// The terminal's id, or `None` for a user who is handed over without a device.
     pub terminal: Option<TerminalId>,
-    /// The terminal's alias.
     pub alias: Option<String>,
     /// The user's profile. Set only if the push's fallback is per user and the item has an alias.
     pub user_profile: Option<Profile>,
@@ -59,7 +56,6 @@ pub struct HandOver {
     pub end: StreamCursor,
 }
 
-/// A page of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandOverPage {
     /// The items. May be empty even before the end of the stream.
@@ -87,8 +83,9 @@ impl Tables {
         next.map(|(_, batch)| batch.at_ms)
     }
 
-    /// Returns how many more items the app's budget allows, if the item at `from` waits for
-    /// [`cluster_proto::fallback::FallbackChange::Admit`]. Call this only where [`Self::hand_overs`] does not advance.
+    /// If the item at `from` waits to be charged by [`cluster_proto::fallback::FallbackChange::Admit`],
+    /// returns how many more items the app's budget allows. Call this only if [`Self::hand_overs`] does not
+    /// advance from `from`.
     pub fn room_for_hand_overs(&self, from: StreamCursor, now_ms: u64) -> Option<u64> {
         let gate = self.fallback_gate(from.app());
         let is_open = gate.paused_at_ms.is_none() && !self.is_holding_fallbacks();
@@ -206,7 +203,7 @@ fn read_batch(
 
 /// Returns a push and its fallback, unless the fallback has [ended](Selection::has_ended).
 pub(super) fn open(tables: &impl Read, push: PushId) -> Result<Option<(PushSets, FallbackRow)>, StoreError> {
-    let Some((push, row)) = PushSets::open_whole(tables, push)?.zip(read(tables, &keys::fallback(push))?)
+    let Some((push, row)) = PushSets::open_by_own_id(tables, push)?.zip(read(tables, &keys::fallback(push))?)
     else {
         return Ok(None);
     };
@@ -258,11 +255,12 @@ pub(super) fn append(
     Ok(())
 }
 
-/// Returns whether a push must not be purged yet, because its fallback has an open deadline or an unposted batch and is
-/// not called off. A batch or a held fallback keeps the push for at most `WAIT_MAX_MS`.
-pub(crate) fn needs(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreError> {
+/// Returns whether a push must not be purged yet, because its fallback has an open deadline or an unposted
+/// batch. Returns `false` if the push is recalled or its fallback was discarded. A batch or a held fallback
+/// keeps the push for at most `WAIT_MAX_MS`.
+pub(crate) fn blocks_purge(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreError> {
     let Some(row) = deadlines::row(txn, push)? else { return Ok(false) };
-    let Some(push) = PushSets::open_whole(txn, push)? else { return Ok(false) };
+    let Some(push) = PushSets::open_by_own_id(txn, push)? else { return Ok(false) };
     let held_at_ms = txn.read::<u64>(&keys::held_fallback(push.row.app, push.id))?;
     if is_called_off(txn, &push)? || held_at_ms.is_some_and(|at_ms| at_ms + WAIT_MAX_MS <= txn.now_ms()) {
         return Ok(false);

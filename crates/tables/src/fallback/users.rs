@@ -68,8 +68,8 @@ pub(super) struct Addressee {
 }
 
 impl Users {
-    /// Adds the candidates of `names` to `by_state`, and removes the candidates whose users need no message. Returns
-    /// the remaining users.
+    /// Adds `names` to the candidates in `by_state`, and removes the candidates whose users need no message.
+    /// Returns the users of the remaining candidates.
     pub(super) fn select(
         tables: &Txn<'_>,
         selection: &Selection<'_>,
@@ -87,7 +87,8 @@ impl Users {
         candidates.extend(names);
         let all: RoaringBitmap = candidates.iter().map(|(no, _)| *no).collect();
         let mut users = Self::unreached(tables, selection, candidates)?;
-        // After a restore, an item that was not posted is a candidate again.
+        // A user is handed over only once. The exception is an item that a restore found unposted, and made a
+        // candidate again.
         let reopened = WakeSet::HandedOver.among(tables, push.id, &all)?
             | WakeSet::HandedOverNames.among(tables, push.id, &all)?;
         let handed = WakeSet::HandedOverUsers.among(
@@ -105,8 +106,9 @@ impl Users {
         Ok(users)
     }
 
-    /// Groups candidates by user, and leaves out the users for whom the push has reached, or no longer needs to reach,
-    /// a current or former device.
+    /// Groups candidates by user, and leaves out the users who need no message. A user needs none if, on a
+    /// current or former device, the push has arrived, is superseded, or is in one of the states
+    /// [`SETTLES_USER`].
     fn unreached(
         tables: &impl Read,
         selection: &Selection<'_>,
@@ -172,10 +174,11 @@ impl Users {
         Ok(found)
     }
 
-    /// Moves a user's candidates to a later deadline if the push's release has yet to reach one of the user's devices
-    /// or the user's time zone, or has done so too recently. That device's own deadline usually comes first. The caller
-    /// must store `row`.
-    pub(super) fn await_last_chance(
+    /// Moves a user's candidates to a later deadline if the push has not had time to reach all of the user's
+    /// devices. That is so if the release has yet to reach one of the devices or the user's time zone, or has
+    /// done so less than the fallback's delay ago. Usually the deadline of that device's own wave hands the
+    /// user over first. The caller must store `row`.
+    pub(super) fn postpone_until_released(
         &self,
         txn: &mut Txn<'_>,
         push: &PushSets,
@@ -223,9 +226,9 @@ impl Users {
         Ok(())
     }
 
-    /// Leaves one candidate of each user in `by_state`, and records those users as handed over. A candidate that is a
-    /// name first gets its variant and counts towards the frequency caps, as a terminal does at its release, and is
-    /// removed if it is held out or capped.
+    /// Leaves one candidate of each user in `by_state`, and records those users as handed over. A candidate
+    /// that is a name has had no release, so it gets its variant here and counts towards the frequency caps.
+    /// It is removed if it is held out or capped.
     pub(super) fn admit(
         self,
         txn: &mut Txn<'_>,
@@ -293,8 +296,8 @@ fn needs_name(
     let signed_out = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LoggedOut))?;
     let left = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LeftAudience))?;
     for no in &user.addressed - signed_out - left {
-        // A late audience (no `selected_at`) was selected after the name's deadline had been queued, so that deadline
-        // cannot tell whether the user has changed since.
+        // With a late audience (no `selected_at`), the devices were selected after this deadline was queued.
+        // So `has_same_user`, which compares with the deadline's time, does not apply.
         if selection.row.selected_at.is_none() || selection.has_same_user(tables, TerminalNo(no))? {
             return Ok(false);
         }
@@ -336,7 +339,7 @@ pub(super) fn to_post(
     for (no, former) in Recipients::of(tables, push, terminals)?.departed {
         let is_handed_over =
             !WakeSet::HandedOverUsers.among(tables, push.id, &[former.user].into())?.is_empty();
-        // An erased user has no name.
+        // The alias of an erased user is empty.
         without_device.extend((is_handed_over && !former.alias.is_empty()).then_some((no, former.alias)));
     }
     for (no, alias) in without_device {

@@ -19,21 +19,19 @@ const SEARCHED_MAX: usize = 10_000;
 /// Items that have yet to be posted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitingItems {
-    /// The position of the first one.
+    /// The position of the first item.
     pub from: StreamCursor,
     /// The first batch that was not counted.
     pub end_batch: u64,
-    /// The number of items. Omits terminals that were reached since and pushes that were recalled, but still counts
-    /// terminals that have opted out or logged out.
+    /// The number of items. Omits the terminals that the push has reached since, and the pushes that were
+    /// recalled. Still counts the terminals that have opted out or logged out.
     pub items: u64,
-    /// Whether further batches follow.
     pub has_more: bool,
 }
 
 /// Why a handed-over terminal's item in the app's stream has not been posted to the fallback webhook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ItemPlace {
-    /// The item waits in the stream.
     Waiting,
     /// The item is still in the stream, but will be left out.
     Needless,

@@ -1,5 +1,5 @@
-//! Settles the pending pushes of terminals that were deleted, or whose sessions have ended. From level 9, only single
-//! pushes are settled here, and backlogs are [cut off](super::cut_off).
+//! Settles the pending pushes of terminals that were deleted, or whose sessions have ended. From level 9,
+//! this module settles only single pushes, and [`super::cut_off`] settles entire backlogs.
 
 use std::collections::BTreeMap;
 
@@ -29,10 +29,11 @@ pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State)
     settle(txn, terminals, |value| value.topic, state)
 }
 
-/// Settles a share's push whose QoS 2 exchange has ended with a member's session, unless another member also has an
-/// exchange for it. Below level 9, that happens if a `Begin` was committed after the push had gone to another member.
+/// Settles a share's push after a member's session has ended in the middle of its QoS 2 exchange. Does
+/// nothing if another member also has an exchange for the push. Below level 9, two members can have one if
+/// the first member's `Begin` was committed after the push had gone to the second.
 pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo) -> Result<(), StoreError> {
-    if handed_out::holder(txn, push, share)?.is_none()
+    if handed_out::resuming_terminal(txn, push, share)?.is_none()
         && let Some(mut push) = PushSets::open(txn, push)?
     {
         let state = if txn.has(Feature::ShareExchanges) {
@@ -46,9 +47,9 @@ pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo
     Ok(())
 }
 
-/// Settles a push as sent for a terminal whose session ends during the delivery. Must be called while the session's row
-/// still shows that the terminal may have the push. An identity push stays pending unless the terminal is deleted or
-/// signed out.
+/// Settles a push as sent for a terminal whose session ends during the delivery. An identity push stays
+/// pending, unless the terminal is deleted or its user has signed out. Must be called before the delivery's
+/// outbound row is deleted, because a deferred sign-out needs that row to count the push as sent.
 pub(crate) fn handed_out(
     txn: &mut Txn<'_>,
     push: PushId,

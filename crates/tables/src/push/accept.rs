@@ -54,7 +54,6 @@ pub(crate) struct Call<'a> {
     pub(crate) is_online_only: bool,
 }
 
-/// The message of a new push, with the app, kind and size that are recorded in the push's row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Content<'a> {
     pub(crate) app: AppId,
@@ -63,7 +62,7 @@ pub(crate) struct Content<'a> {
     pub(crate) message: NewMessage<'a>,
 }
 
-/// A new push of which the leader has not been notified yet. The fields are those of [`AcceptedPush`].
+/// A new push that the leader has not been notified of yet. See [`AcceptedPush`] for the fields.
 #[derive(Debug)]
 pub(crate) struct NewPush {
     pub(crate) head: PushHead<LeaderMs>,
@@ -99,7 +98,6 @@ impl NewPush {
     }
 }
 
-/// Accepts a push for everyone in `audience`, and returns its id.
 pub(crate) fn push(
     txn: &mut Txn<'_>,
     message: Message,
@@ -187,7 +185,8 @@ pub(crate) fn insert(
         if let Some(options) = fallback {
             deadlines::attach(txn, push, options, &filter);
         }
-        // A fallback can delay the purge, so such a push needs its own entry in the retention queue.
+        // A push with a fallback stays out of bundles: the fallback can delay its purge, so it needs its own
+        // entry in the retention queue.
         let home = if is_plain(txn, &row) && fallback.is_none() && enough.is_none() {
             Home::Bundle { messages: push }
         } else {
@@ -224,8 +223,9 @@ pub(crate) fn insert(
     })
 }
 
-/// Starts a new push's fallback deadline, and ends the fallbacks of older pushes with its collapse key. If the push has
-/// waves, they do both instead, and only the terminals over their quota get a deadline here.
+/// Starts a new push's fallback deadline, and ends the fallbacks of older pushes with its collapse key. For a
+/// push with waves, each wave does both when it is released. Only the terminals that are over their quota,
+/// and so are in no wave, then get a deadline here.
 fn update_fallbacks(
     txn: &mut Txn<'_>,
     sets: &PushSets,
@@ -256,8 +256,8 @@ pub(super) fn remember(txn: &mut Txn<'_>, app: AppId, call: &IdempotencyKey, pus
     txn.insert(keys::idempotency(app, &call.key), &first);
 }
 
-/// Skips a push id under which nothing is stored: advances `oldest_push` past the newest id if that is also the oldest.
-/// Returns an empty set of pending terminals.
+/// Must be called after a push id was assigned but nothing was stored under it. Keeps `oldest_push` from
+/// pointing at that id. Returns the pending terminals, of which there are none.
 pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     if txn.head.oldest_push == txn.head.last_push {
         txn.head.oldest_push += 1;
@@ -265,9 +265,9 @@ pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     TerminalSet::new()
 }
 
-/// Puts a new push into the expiry and release queues, stores its audience unless that is resolved later, and, unless
-/// the push has waves, applies opt-outs. Like [`store`], returns the pending terminals and whether the push has older
-/// ones to replace.
+/// Puts a new push into the expiry and release queues, and stores its audience unless that is resolved later.
+/// Applies opt-outs here only if the push has no waves. Returns the pending terminals, and whether there are
+/// older pushes with the same collapse key to replace.
 fn begin(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

@@ -21,12 +21,11 @@ use crate::{
 /// module depends on `push`.
 pub(crate) type Resolve = fn(&mut Txn<'_>, PushId, &Audience, Matching) -> Result<Resolved, StoreError>;
 
-/// Which terminals of a late audience to resolve.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Matching {
     Now,
-    /// The terminals that match now, and those that may match once the pushes that the audience refers to have reached
-    /// them.
+    /// The terminals that match now or may match later. For example, `delivered:P` also selects the terminals
+    /// for which the push P is still pending.
     Eventually,
 }
 
@@ -38,7 +37,8 @@ pub(super) struct AudienceFilter {
 }
 
 impl AudienceFilter {
-    /// Returns the filter of a push whose audience the current command has resolved.
+    /// Like [`Self::new`], for a push that the current command has accepted. Its audience was just resolved,
+    /// so it is not evaluated again.
     pub(super) fn of_new_push(txn: &Txn<'_>, sets: &PushSets) -> Result<Self, StoreError> {
         let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();
         Ok(Self { ignores_opt_out: filter.ignores_opt_out || sets.row.kind == PushKind::Topic, meant: None })
@@ -53,9 +53,9 @@ impl AudienceFilter {
         if !filter.awaits_audience {
             return Ok(Self { ignores_opt_out, meant: Some(meant.any) });
         }
-        // A stored audience cannot grow, so a push at a local time also stores the terminals that may match later. For
-        // example, a reminder may begin in eastern zones before the campaign that it refers to has reached western
-        // ones.
+        // A stored audience cannot grow, so a push at a local time also stores the terminals that may match
+        // later. For example, a reminder for those who got a campaign may begin in eastern zones before that
+        // campaign has reached the western zones.
         let has_local_time = localized::row(txn, sets)?.is_some_and(|row| row.local_time.is_some());
         let eventual =
             has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
@@ -96,8 +96,9 @@ impl AudienceFilter {
     }
 }
 
-/// Removes from `audience` the terminals that are over their quota and not in `matching`. Storing the audience would
-/// drop them before any filter runs, so they would be handed over although the audience does not select them.
+/// Removes from `audience` the terminals that are over their quota and not in `matching`. Storing the
+/// audience would drop them as over quota before any filter runs. The fallback would then hand them over,
+/// although the audience has never selected them.
 fn without_unmatched_over_quota(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -134,7 +135,8 @@ pub(super) fn drop_opted_out(
     Ok(())
 }
 
-/// Deletes a push's audience filter, the record of when its audience was frozen, and its terminals named by alias.
+/// Deletes a push's audience filter, the record of when its late audience was stored, and the set of
+/// terminals that the audience names by alias.
 pub(crate) fn forget(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
     let filter = sets.row.release.map(|_| [keys::audience_filter(sets.id), keys::frozen_at(sets.id)]);
     for key in filter.into_iter().flatten().chain([keys::personal(sets.id)]) {

@@ -1,12 +1,14 @@
 //! Stores the audience of a broad push (more than 64 terminals) as bitmaps per block, and maintains its owed rows.
 //!
 //! # Sparse blocks
-//! Normally a push has one owed row per block. To find what a terminal is owed, a reader must check the sets of every
-//! push that has a row for the terminal's block. So a nearly settled push would still cost every terminal of the block
-//! a check. When few terminals of a block are pending ([`is_sparse`]), the push is *sparse* there, and each of them
-//! gets its own row instead. The pending set only shrinks, so a push becomes sparse in a block once. It then writes
-//! rows for at most an eighth of its audience there, or for [`ALWAYS_SPARSE`] terminals. If the entry's budget is
-//! spent, writing them is [deferred](crate::deferred), and the block keeps its row until then.
+//! Normally a push has one owed row per block. To find what a terminal is owed, a reader must check the sets
+//! of every push that has a row for the terminal's block. Even a nearly settled push would cost every
+//! terminal of the block such a check. So when few terminals of a block are pending ([`is_sparse`]), each of
+//! them gets its own row instead, and the block is called *sparse* for that push.
+//!
+//! The pending set only shrinks, so a block becomes sparse at most once. That writes rows for at most an
+//! eighth of the audience in the block, or for [`ALWAYS_SPARSE`] terminals. If the entry's budget is spent,
+//! the writing is [deferred](crate::deferred), and the block keeps its row until then.
 //!
 //! # Release plans
 //! A push with a plan is pending for its whole audience, but owed only to the released terminals, under the ids of
@@ -33,8 +35,8 @@ use crate::{
     },
 };
 
-/// A block with at most this many pending terminals is sparse, however small its audience. A few rows cost less than a
-/// check by every terminal of the block.
+/// A block with at most this many pending terminals is sparse, however small its audience. Writing so few
+/// rows costs less than having every terminal of the block read the push's sets.
 const ALWAYS_SPARSE: u64 = 16;
 
 /// The maximum number of pending terminals in a sparse block, which is 1/64 of a block.
@@ -52,7 +54,6 @@ pub(crate) struct Index {
     pub(crate) is_topic: bool,
     pub(crate) push: PushId,
     pub(crate) urgent: bool,
-    /// Whether the push is released by a plan.
     pub(crate) is_planned: bool,
 }
 
@@ -68,7 +69,6 @@ impl Index {
         keys::block_owed_by_app(self.app, block, self.is_topic, self.push)
     }
 
-    /// Returns whether the pending terminals of a block have rows of their own.
     fn has_own_rows(
         self,
         txn: &Txn<'_>,
@@ -154,7 +154,7 @@ pub(super) fn settle(
         Settled { from_pending: terminals.clone(), from_sent: RoaringBitmap::new() }
     } else {
         let settled = txn.settle_block(index.push, block, terminals, state)?;
-        follow_owed(txn, index, block, &settled.from_pending, value)?;
+        update_owed_after_settling(txn, index, block, &settled.from_pending, value)?;
         settled
     };
     let from_pending = settled.from_pending.len();
@@ -166,7 +166,7 @@ pub(super) fn settle(
 }
 
 /// Updates the owed rows of a block after the terminals in `gone` have settled.
-fn follow_owed(
+fn update_owed_after_settling(
     txn: &mut Txn<'_>,
     index: Index,
     block: u16,
@@ -194,7 +194,7 @@ fn follow_owed(
     Ok(())
 }
 
-/// Does the deferred work of [`make_sparse`], unless a later receipt has already done it.
+/// Runs a deferred [`make_sparse`], unless a receipt has made the block sparse in the meantime.
 pub(super) fn make_sparse_late(
     txn: &mut Txn<'_>,
     index: Index,
@@ -221,7 +221,7 @@ fn make_sparse(txn: &mut Txn<'_>, index: Index, block: u16, value: OwedValue) ->
 }
 
 /// Updates the owed rows of a block after a wave was released to `pending`, which may span other blocks too.
-pub(super) fn follow_wave(
+pub(super) fn update_owed_after_wave(
     txn: &mut Txn<'_>,
     index: Index,
     block: u16,
@@ -241,8 +241,8 @@ pub(super) fn follow_wave(
     Ok(())
 }
 
-/// Writes `value` to the owed rows of `pending`, which must be pending terminals of `block`. Unless they have rows of
-/// their own, this changes the row that the whole block shares.
+/// Writes `value` to the owed rows of `pending`, which must be pending terminals of `block`. If the block is
+/// not sparse, this changes the one row that all its terminals share.
 pub(super) fn mark_owed(
     txn: &mut Txn<'_>,
     index: Index,
@@ -260,7 +260,6 @@ pub(super) fn mark_owed(
     Ok(())
 }
 
-/// Records an application receipt for terminals of one block.
 pub(super) fn report(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -338,7 +337,7 @@ pub(super) fn pending_in_slice(
     Ok(all)
 }
 
-/// Returns the part of `set` that is still pending, without reading other blocks.
+/// Returns the terminals in `set` that are still pending. Reads only their blocks.
 pub(super) fn pending_of(
     tables: &impl Read,
     push: PushId,
@@ -351,7 +350,7 @@ pub(super) fn pending_of(
     Ok(pending)
 }
 
-/// Returns the part of `set` that is marked, without reading other blocks.
+/// Returns the terminals in `set` that are [marked](Resolved::marked). Reads only their blocks.
 pub(super) fn marked_of(
     tables: &impl Read,
     push: PushId,

@@ -1,6 +1,7 @@
 //! Decides what depends on the user when a push is released: the variant, and whether a frequency cap stops the push.
 //!
-//! These decisions read the user of each terminal, so a large audience is released in steps.
+//! These decisions read the user of each terminal, so a large audience is released over several log entries.
+//! The part that one entry releases is a *step*.
 
 use cluster_proto::{DropReason, State, TerminalNo, rows::AudienceRow, sending::Cap, variant::VariantsRow};
 use roaring::RoaringBitmap;
@@ -15,7 +16,6 @@ use crate::{
 /// A step of a release may spend 1/`BUDGET_PART` of a log entry's budget on reading users. Apply depends on this.
 const BUDGET_PART: u32 = 8;
 
-/// The variants of a push, and the current caps of its category.
 #[derive(Debug)]
 pub(crate) struct ByUser {
     pub(super) variants: VariantsRow,
@@ -35,13 +35,15 @@ impl ByUser {
         !self.variants.0.is_empty() || !self.caps.is_empty()
     }
 
-    /// Returns how many rows of users a step may read, or `None` if the push needs none.
+    /// Returns how many rows of the terminal-to-user index one step of a release may read. Returns `None` if
+    /// the push has neither variants nor caps, and so reads no users.
     pub(super) fn rows_per_step(&self, txn: &Txn<'_>) -> Option<usize> {
         self.is_used().then(|| txn.agreed.step_rows.div_ceil(BUDGET_PART) as usize)
     }
 
-    /// Returns the first pending terminal, from `from` on, whose user cannot be read within `rows_per_step` rows.
-    /// Returns `None` if all can be read, or if the push is small or needs no users.
+    /// Returns the first pending terminal, from number `from` on, that must wait for the next step because
+    /// reading its user would exceed `rows_per_step`. Returns `None` if all terminals fit into this step, as
+    /// they always do for a small push or one without variants and caps.
     pub(super) fn first_beyond_step(
         &self,
         txn: &Txn<'_>,
@@ -61,8 +63,9 @@ impl ByUser {
         Ok(None)
     }
 
-    /// Assigns each terminal its user's variant, and counts the push against the user's frequency caps. `persons` pairs
-    /// each terminal number with a user number. Returns the terminals in a holdout variant, and those that a cap stops.
+    /// Assigns each terminal its user's variant, and counts the push against the user's frequency caps.
+    /// Returns the terminals in a holdout variant, and those that a cap stops. `persons` is the result of
+    /// [`column::persons`].
     pub(crate) fn decide(
         &self,
         txn: &mut Txn<'_>,

@@ -1,7 +1,8 @@
 //! Lists an app's campaigns by their newest pushes.
 //!
-//! The search scans the labelled pushes of all apps, newest first, and reports each label on reaching the app's newest
-//! push with that label. So apply maintains no index for this order, and a push id suffices as the page cursor.
+//! The search scans the labelled pushes of all apps, newest first. It reports a label when it reaches the
+//! app's newest push with that label. This needs no index of its own, and a push id serves as the page
+//! cursor.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -21,7 +22,6 @@ const PUSHES_MAX: usize = 250_000;
 /// The most distinct labels that one call looks up.
 const LABELS_MAX: usize = 10_000;
 
-/// One page of campaigns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FoundCampaigns {
     /// Each campaign's newest push and label, newest first.
@@ -31,8 +31,9 @@ pub struct FoundCampaigns {
 }
 
 impl Tables {
-    /// Returns the campaigns whose newest push is older than `before`, optionally only those with `label_key`. Stops
-    /// once it has `limit` campaigns, but includes all labels of the last push. Does not delay commits.
+    /// Returns the campaigns whose newest push is older than `before`, optionally only those with
+    /// `label_key`. May exceed `limit`, because the labels of one push are never split between pages. Does
+    /// not delay commits.
     pub fn find_campaigns(
         &self,
         app: AppId,
@@ -76,8 +77,8 @@ impl Tables {
     }
 }
 
-/// Adds the campaigns whose pushes are all purged but whose totals remain, and then cuts the page back to `limit`
-/// campaigns, keeping all those of the last push.
+/// Adds the campaigns whose pushes are all purged but whose totals remain. Then shortens the page to about
+/// `limit` campaigns, without splitting the labels of one push.
 fn add_purged(
     tables: &Snapshot<'_>,
     app: AppId,

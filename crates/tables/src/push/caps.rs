@@ -1,8 +1,9 @@
 //! Enforces the frequency caps of categories, by counting the pushes that are released to each
 //! [person](column::persons): a user, or a terminal that has no user.
 //!
-//! A cap of N gives each person N *places*. A push takes a free one, which becomes free again after the cap's period.
-//! Each place is a set of persons, so a push to millions changes few rows.
+//! A cap of N gives each person N *places*. A push takes a free place, which becomes free again after the
+//! cap's period. Place number k is stored as the set of persons who have taken it, so a push to millions
+//! changes few rows.
 
 use std::collections::BTreeSet;
 
@@ -58,8 +59,8 @@ impl Tables {
         })
     }
 
-    /// Returns the earliest time, up to `now_ms`, at which a counted push was due to stop counting against a frequency
-    /// cap, and the app of that cap.
+    /// Returns the earliest due time, up to `now_ms`, at which a push stops counting against a frequency cap,
+    /// and the app of that cap.
     pub fn caps_due(&self, now_ms: u64) -> Option<(u64, AppId)> {
         self.ask(|view| {
             let all =
@@ -76,8 +77,9 @@ impl Tables {
     }
 }
 
-/// Counts a push against `caps` for each user, unless an earlier wave has counted it. `persons` pairs each terminal
-/// number with a user number. Returns the terminals whose users are already at a cap; the push is not counted for them.
+/// Counts a push against `caps` for each person, unless an earlier wave has done so. Returns the terminals of
+/// the persons who are already at a cap; the push is not counted for them. `persons` is the result of
+/// [`column::persons`].
 pub(crate) fn admit(
     txn: &mut Txn<'_>,
     (app, push): (AppId, PushId),
@@ -127,8 +129,8 @@ fn due(
     Ok(found)
 }
 
-/// Returns the user numbers in `persons`, all of one block, that have reached any of `caps`. If a cap was lowered, the
-/// pushes that were counted under the higher cap still count.
+/// Returns those of `persons`, which must all be in `block`, that have reached any of `caps`. If a cap was
+/// lowered, the pushes that were counted under the higher cap still count.
 fn at_any_cap(
     tables: &impl Read,
     app: AppId,
@@ -138,7 +140,7 @@ fn at_any_cap(
 ) -> Result<RoaringBitmap, StoreError> {
     let mut full = RoaringBitmap::new();
     for cap in caps.iter().filter(|_| !persons.is_empty()) {
-        // The set at index n has the persons with at least n places.
+        // `at_least[n]` holds the persons who have taken at least n places.
         let mut at_least = vec![RoaringBitmap::new(); usize::from(cap.count) + 1];
         at_least[0] = persons.clone();
         tables.scan_prefix(&keys::cap_places(app, cap, block), &mut |key, bytes| {

@@ -4,16 +4,19 @@
 //! From level 9, *older* means released earlier to the terminal, as the ids of the waves show. Below that level, it
 //! means accepted earlier, whether released or not.
 //!
-//! An index maps (app, key, terminal) to the pending small pushes. A broad push has one index row, under the terminal
-//! number `ffffffff`. A new push that finds an older one in the index is marked. The leader, which knows what is in
-//! flight, goes through the index one part at a time, and proposes which terminals to collapse. The mark records the
-//! progress, and is deleted with the last part. A push with a plan replaces older ones wave by wave.
+//! An index maps (app, key, terminal) to the pending small pushes. A broad push has one index row, under the
+//! terminal number `ffffffff`. A new push that finds an older one in the index is *marked* with a
+//! `CollapseRow`. Apply cannot replace the older push by itself, because only the leader knows what is in
+//! flight. So the leader reads the index in pages, and proposes a command for each page. The mark records the
+//! progress, and is deleted with the last page. A push with a plan replaces older ones wave by wave.
 //!
-//! The older push settles as collapsed, or as sent if an earlier connection handed it out. A terminal that has it in
-//! flight stays pending until its edge reports the outcome; the set of such terminals is stored with the push.
+//! The older push settles as collapsed, or as sent if an earlier connection may have written it. A terminal
+//! that has it in flight stays pending until its edge reports the outcome. Such terminals are in the push's
+//! `collapsing` set.
 //!
-//! The first cause wins. A later recall or expiry still settles those terminals as collapsed, and a recalled or expired
-//! push is not replaced.
+//! Whichever comes first, replacement or withdrawal, decides the final state. If the older push is recalled
+//! or expires later, its replaced terminals still settle as collapsed. A push that is already recalled or
+//! expired is not replaced.
 
 use std::collections::BTreeSet;
 
@@ -39,14 +42,15 @@ use crate::{
     terminal::quiet,
 };
 
-/// One part of the older pushes that a newer push replaces.
+/// One page of the older pushes that a newer push replaces.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ToCollapse {
     /// Each older push, with its pending terminals for which the newer push replaces it.
     pub replaced: Vec<(PushId, TerminalSet)>,
-    /// The number of terminals to which the newer push had been released when it was last marked.
+    /// The number of terminals to which the newer push had been released when this search began. Apply
+    /// ignores the page if another wave has been released since.
     pub released: u64,
-    /// The index position after which the next part begins, or `None` if this is the last part.
+    /// The index position after which the next page begins, or `None` if this is the last page.
     pub next: Option<(TerminalNo, PushId)>,
 }
 
@@ -56,7 +60,8 @@ impl Tables {
         self.ask(|view| marked(view, limit))
     }
 
-    /// Returns the next part of the pushes that `by` replaces, from up to `limit` index rows, if `by` is marked.
+    /// Returns the next page of the pushes that `by` replaces, from up to `limit` index rows. Returns `None`
+    /// if `by` is not one of [`Self::collapses`].
     pub fn to_collapse(&self, by: PushId, limit: usize) -> Option<ToCollapse> {
         self.ask(|view| to_collapse(view, by, limit))
     }
@@ -84,7 +89,7 @@ pub(crate) fn replace(
 ) -> Result<Applied, StoreError> {
     let mark = txn.read::<CollapseRow>(&keys::collapse(by))?;
     if mark.is_none_or(|mark| mark.released != released) {
-        return Ok(Applied::Done); // it was done before, or more of it was released meanwhile
+        return Ok(Applied::Done); // Already applied, or a new wave has restarted the search.
     }
     if let Some(new) = PushSets::open(txn, by)? {
         let newer = Newer::of(txn, &new, txn.level())?;
@@ -93,10 +98,11 @@ pub(crate) fn replace(
             let same_key = old.row.options.collapse_key == new.row.options.collapse_key;
             if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
                 let mut terminals = newer.replaces(txn, &old)?;
-                // Terminals with quiet hours keep the older push, because the newer one may be delayed whenever they
-                // connect. They are excluded here and not in the leader's proposal, so that `in_flight` covers them
-                // even if their quiet hours have been removed since the proposal.
-                if may_be_held_instead(txn, &old, new.row.options.urgent) {
+                // Terminals with quiet hours keep the older, urgent push, because quiet hours may delay the
+                // newer one. Apply excludes them, and not the leader, so that the command's `in_flight`
+                // covers them. That matters if their quiet hours were removed after the leader proposed the
+                // command.
+                if quiet_hours_may_delay_newer(txn, &old, new.row.options.urgent) {
                     terminals -= quiet::with_hours(txn, old.row.app, &terminals)?;
                 }
                 old.collapse(txn, by, &terminals, &in_flight.bitmap())?;
@@ -112,20 +118,18 @@ pub(crate) fn replace(
 }
 
 /// Returns whether quiet hours could delay a newer push but not `older`, because only `older` is urgent.
-pub(super) fn may_be_held_instead(txn: &Txn<'_>, older: &PushSets, is_newer_urgent: bool) -> bool {
+pub(super) fn quiet_hours_may_delay_newer(txn: &Txn<'_>, older: &PushSets, is_newer_urgent: bool) -> bool {
     txn.has(Feature::CollapseByRelease)
         && txn.agreed.has_quiet_hours
         && older.row.options.urgent
         && !is_newer_urgent
 }
 
-/// See `Tables::collapses`.
 fn marked(tables: &impl Read, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let found = tables.keys(&keys::collapses(), limit)?;
     Ok(found.iter().filter_map(|key| keys::push_of(key)).collect())
 }
 
-/// See `Tables::to_collapse`.
 fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToCollapse>, StoreError> {
     let Some(CollapseRow { after, released }) = read(tables, &keys::collapse(by))? else { return Ok(None) };
     let Some(new) = PushSets::open(tables, by)? else {
@@ -135,16 +139,17 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
         return Ok(Some(ToCollapse { released, ..ToCollapse::default() }));
     };
     let newer = Newer::of(tables, &new, tables.agreed.level)?;
-    let gets = &newer.gets;
+    let receivers = &newer.receivers;
     let mut found = BTreeSet::new();
     let (mut looked_at, mut last) = (0, None);
     // An older broad push counts as this many rows against `limit`, because replacing it changes its sets in every
     // block, and the owed rows of up to one terminal in 64.
-    let rows_per_broad = 1 + gets.len() as usize / 256;
-    // A small push scans the index rows of its own terminals and of broad pushes. A broad push scans all of the key.
+    let rows_per_broad = 1 + receivers.len() as usize / 256;
+    // A small push scans the index rows of its own terminals and those of broad pushes. A broad push scans
+    // every row with the collapse key.
     let prefixes: Vec<_> = match &new.row.audience {
         AudienceRow::Small(_) => {
-            let nos = gets.iter().map(TerminalNo).chain([BROAD]);
+            let nos = receivers.iter().map(TerminalNo).chain([BROAD]);
             nos.filter(|no| after.is_none_or(|(from, _)| *no >= from))
                 .map(|no| keys::collapse_keys_of(app, key, no))
                 .collect()
@@ -157,10 +162,10 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
         tables.scan(&begin, keys::prefix_end(&prefix), &mut |row, _| {
             let (no, push) =
                 keys::collapse_key_of(row).ok_or_else(|| StoreError::damaged("collapse key", row))?;
-            // An unreleased broad push cannot be replaced, and counts as one row. Otherwise a long series of scheduled
-            // pushes would take one command each.
+            // An unreleased broad push cannot be replaced, so it counts as only one row. Otherwise a long
+            // series of scheduled pushes would need one command for each of them.
             let is_broad = no == BROAD && !(newer.follows_release && is_unreleased(tables, push)?);
-            if newer.may_replace(push) && (is_broad || gets.contains(no.0)) {
+            if newer.may_replace(push) && (is_broad || receivers.contains(no.0)) {
                 found.insert(push);
             }
             looked_at += if is_broad { rows_per_broad } else { 1 };
@@ -173,7 +178,8 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
     }
     let mut replaced = Vec::new();
     for push in found {
-        // A push is collapsed as a whole, so this includes terminals whose index rows come in a later part.
+        // An older push is replaced for all its terminals at once, even if some of their index rows are on a
+        // later page.
         let old = PushSets::open(tables, push)?.filter(|old| old.row.withdrawn.is_none());
         let Some(old) = old else { continue };
         let nos = newer.replaces(tables, &old)?;
@@ -189,11 +195,10 @@ fn is_unreleased(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {
     Ok(release.is_some_and(|release| release.released == 0))
 }
 
-/// A push that replaces others.
 struct Newer<'a> {
     push: &'a PushSets,
-    /// See [`gets`].
-    gets: RoaringBitmap,
+    /// See [`receivers`].
+    receivers: RoaringBitmap,
     /// Whether pushes are ordered by their release, instead of their acceptance.
     follows_release: bool,
     /// The first and last id under which the push is released. Both are its own id unless `follows_release`.
@@ -205,17 +210,18 @@ impl<'a> Newer<'a> {
     fn of(tables: &impl Read, push: &'a PushSets, level: Level) -> Result<Self, StoreError> {
         let follows_release = level.has(Feature::CollapseByRelease);
         let (first, last) = if follows_release { push.released_ids(tables)? } else { (push.id, push.id) };
-        Ok(Self { push, gets: gets(tables, push)?, follows_release, first, last })
+        Ok(Self { push, receivers: receivers(tables, push)?, follows_release, first, last })
     }
 
-    /// Returns `false` if the id alone rules out replacing `other`, since no push is released before it is accepted.
+    /// Returns `false` if the ids alone show that this push cannot replace `other`. That is so if `other` is
+    /// this push, or was accepted after this push's last release.
     fn may_replace(&self, other: PushId) -> bool {
         other < self.last && other != self.push.id
     }
 
     /// Returns the pending terminals of `other` for which this push replaces it.
     fn replaces(&self, tables: &impl Read, other: &PushSets) -> Result<RoaringBitmap, StoreError> {
-        let pending = other.pending_of(tables, &self.gets)?;
+        let pending = other.pending_of(tables, &self.receivers)?;
         if !self.follows_release || pending.is_empty() {
             return Ok(pending);
         }
@@ -241,17 +247,15 @@ impl<'a> Newer<'a> {
 
 /// Returns the terminals for which `push` replaces older pushes: those to which it is released, and that have it or may
 /// still get it.
-fn gets(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
-    let mut gets = RoaringBitmap::new();
+fn receivers(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
+    let mut receivers = RoaringBitmap::new();
     // A user who got the newer push on another device has no use for the older one.
     for state in [State::Pending, State::Delivered, State::Sent, State::Dropped(DropReason::OtherDevice)] {
-        gets |= push.whole(tables, state)?;
+        receivers |= push.all_in_state(tables, state)?;
     }
-    // A push replaces nothing for a terminal until it is released to that terminal.
-    push.released(tables, &gets)
+    push.released(tables, &receivers)
 }
 
-/// See `Tables::collapsing_after`.
 fn collapsing(tables: &impl Read, after: PushId, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let mut pushes = Vec::new();
     if limit > 0 {

@@ -1,4 +1,5 @@
-//! Maintains the index from collapse keys to pending pushes, and marks the new pushes that have older ones to replace.
+//! Maintains the index from collapse keys to pending pushes. A new push that has older ones to replace is
+//! *marked* with a `CollapseRow`, which tells the leader to search for them.
 
 use cluster_proto::{AppId, PushId, TerminalNo, rows::CollapseRow};
 use roaring::RoaringBitmap;
@@ -14,7 +15,6 @@ use crate::storage::{
 /// The terminal number under which the index lists broad pushes.
 pub(super) const BROAD: TerminalNo = TerminalNo(u32::MAX);
 
-/// The app and collapse key under which a push is indexed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Keyed<'a> {
     pub(crate) app: AppId,
@@ -54,13 +54,13 @@ pub(super) fn mark(
     Ok(found)
 }
 
-/// Marks a push after a further wave, so that the search for older pushes restarts from the beginning.
+/// Restarts the leader's search for the older pushes that `push` replaces. Must be called for each new wave.
 pub(super) fn mark_again(txn: &mut Txn<'_>, push: PushId, released: u64) {
     txn.put(keys::collapse(push), &CollapseRow { after: None, released });
 }
 
 /// Returns the pending terminals that must not be handed `push`, because a newer push has replaced it or
-/// `PushSets::take_back` has stopped it. They may have it in flight.
+/// `PushSets::take_back` has stopped it. Some of these terminals may already have it in flight.
 pub(super) fn replaced_for(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
     let key = keys::collapsing(push);
     let set = tables.get(&key)?.map(|bytes| value::decode_set(&key, &bytes)).transpose()?;

@@ -22,8 +22,8 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// A sentinel for the `slice` of a deadline that has its own list of terminals. It means that the deadline waits for
-/// the end of its push's release.
+/// A special value for the `slice` of a deadline that lists its terminals, and so needs no slice. It means
+/// that the deadline is postponed until the push's release has ended.
 pub(crate) const AFTER_RELEASE: Slice = Slice::Buckets { from: 0, to: 0 };
 
 /// Returns a push's fallback row, if it has one. Reads nothing in a cluster that has never used fallbacks.
@@ -31,7 +31,6 @@ pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<FallbackRow>, St
     if txn.agreed.has_fallbacks { txn.read(&keys::fallback(push)) } else { Ok(None) }
 }
 
-/// Gives a new push a fallback.
 pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, options: FallbackOptions, filter: &AudienceFilterRow) {
     if !std::mem::replace(&mut txn.agreed.has_fallbacks, true) {
         txn.put(keys::has_fallbacks(), &());
@@ -48,7 +47,6 @@ pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, options: FallbackOptions, 
     txn.put(keys::fallback(push), &row);
 }
 
-/// Starts the deadline of a slice that is released now.
 pub(super) fn start(txn: &mut Txn<'_>, push: &PushSets, slice: Slice) -> Result<(), StoreError> {
     queue(txn, push, slice, None, false)
 }
@@ -68,8 +66,9 @@ pub(super) fn start_for_missed(
     Ok(())
 }
 
-/// Starts a deadline for the terminals that were dropped for being over their quota, and so are in no wave. It is
-/// postponed until the release has ended. Must be called when a push with a plan gets its audience.
+/// Starts a deadline for the terminals that were dropped for being over their quota, and so are in no wave.
+/// This deadline is postponed until the release has ended. Must be called when a push with a plan gets its
+/// audience.
 pub(super) fn start_for_over_quota(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, None, true) } else { Ok(()) }
 }
@@ -85,8 +84,8 @@ pub(crate) fn start_for_names(
     queue(txn, push, slice, Some(numbers), false)
 }
 
-/// If the push is held, keeps the users that it names by alias from being handed over, by setting their count to 0.
-/// Must be called before a push expires.
+/// Keeps a push that expires while it is held from handing over the users whom it names by alias. Does so by
+/// setting the count of names to 0. Must be called before any push expires.
 pub(super) fn stop_names_if_held(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::fallback_per_user(push.id);
     if push.is_held() && txn.agreed.has_rules && txn.get(&key)?.is_some() {
@@ -167,7 +166,8 @@ pub(crate) fn postpone(
     ordinal
 }
 
-/// Deletes a deadline's list of terminals and its `outage_waits` row, if it has such a list.
+/// Deletes a deadline's list of terminals, and the count of how often outages have postponed it. Only a
+/// deadline with `is_listed` has these rows.
 pub(crate) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
     if deadline.is_listed {
         txn.delete(keys::deadline_terminals(deadline.push, deadline.ordinal));

@@ -60,7 +60,7 @@ pub(crate) fn insert(
     txn.note_accepted(app, id, len);
     spans::add(txn, app, id)?;
     for no in audience.any.iter() {
-        // Counting one terminal may have evicted the count of another.
+        // `increment` needs the cached count, which loading another terminal's count may have evicted.
         if len > 1 {
             owed_count::get(txn, no)?;
         }

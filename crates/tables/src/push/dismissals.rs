@@ -16,8 +16,8 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// How long a notice is kept. This is far longer than an edge without a link keeps its connections while the log grows.
-/// Apply depends on this.
+/// How long a notice is kept. An edge that was without a link must still find it. While the log grows, such
+/// an edge closes its connections long before this time. Apply depends on this.
 const KEPT_MS: u64 = 3_600_000;
 
 /// Queues a notice for those of `terminals` to which the push has been released.

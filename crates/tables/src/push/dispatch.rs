@@ -18,12 +18,11 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the message of a push or wave.
     pub fn message(&self, push: PushId) -> Option<Message> {
         self.message_within(push, usize::MAX)
     }
 
-    /// Like [`Self::message`], but does not read one that is larger than `size_max`.
+    /// Like [`Self::message`], but returns `None` without reading the message if it exceeds `size_max`.
     pub fn message_within(&self, push: PushId, size_max: usize) -> Option<Message> {
         let fits = |push: &PushSets| push.row.size <= size_max as u64;
         self.ask_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
@@ -65,7 +64,6 @@ impl Tables {
         })
     }
 
-    /// Returns whether a push is neither settled nor withdrawn.
     pub fn is_deliverable(&self, push: PushId) -> bool {
         self.ask_push(push, |_, push| Ok(is_live(&push.row))).unwrap_or(false)
     }
@@ -129,7 +127,7 @@ fn dispatched(
         Ok(seen.len() < limit)
     })?;
     for (id, wave) in waves::after(view, after, upto, limit)? {
-        let push = PushSets::open_whole(view, wave.push)?;
+        let push = PushSets::open_by_own_id(view, wave.push)?;
         seen.push((id, push.is_some_and(|push| is_live(&push.row))));
     }
     seen.sort_unstable();
@@ -139,7 +137,7 @@ fn dispatched(
 }
 
 fn pending_by_id(view: &View, push: &PushSets) -> Result<Vec<(PushId, TerminalSet)>, StoreError> {
-    let pending = push.whole(view, State::Pending)?;
+    let pending = push.all_in_state(view, State::Pending)?;
     if push.row.release.is_none() {
         return Ok(vec![(push.id, TerminalSet::from(pending))]);
     }
@@ -153,7 +151,7 @@ fn is_live(row: &PushRow) -> bool {
 fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, StoreError> {
     let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
     let Some(message) = push.message(view)? else { return Ok(None) };
-    // For a push with a plan, best-effort subscribers receive only the first wave.
+    // Best-effort subscribers get one copy of a push with a plan, with its first wave.
     let shown = push.row.shown
         && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
     Ok(Some(Arc::new(AcceptedPush {
@@ -161,8 +159,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         of: push.id,
         accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
         message: Arc::new(message),
-        // Leave out the terminals for which the push is replaced or otherwise stopped: they must not be handed it
-        // again.
+        // Leave out the terminals for which the push is replaced or taken back.
         pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         is_whole_audience: false,
         shown,

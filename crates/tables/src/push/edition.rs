@@ -14,11 +14,10 @@ use crate::{
     terminal::profile,
 };
 
-/// The text and times of a localized push for one terminal. If the push is not released to the terminal yet, they
-/// follow from its current profile.
+/// The text and times of a localized push for one terminal. Before the push is released to the terminal,
+/// these are computed from the terminal's current profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edition {
-    /// The message with the terminal's text.
     pub message: Message,
     /// The language of that text, or `default`. `None` if the push has no translations.
     pub language: Option<String>,
@@ -29,7 +28,6 @@ pub struct Edition {
 }
 
 impl Tables {
-    /// Returns whether a push has translations or a local time.
     pub fn is_localized(&self, push: PushId) -> bool {
         self.ask_push(push, localized::row).flatten().is_some()
     }
@@ -39,8 +37,8 @@ impl Tables {
         self.ask_push(push, |view, push| edition(view, push, no, None))?
     }
 
-    /// Like [`Self::edition`], but with the language and time zone of `profile`, which belongs to the user for whom
-    /// `no` was handed over.
+    /// Like [`Self::edition`], but uses the language and time zone of `profile` instead of the terminal's. A
+    /// fallback per user passes the user's profile.
     pub fn user_edition(&self, push: PushId, no: TerminalNo, profile: &Profile) -> Option<Edition> {
         self.ask_push(push, |view, push| edition(view, push, no, Some(profile)))?
     }

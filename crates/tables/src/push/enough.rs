@@ -1,10 +1,11 @@
 //! Implements the push option `enough`: once one device of a user has acknowledged or opened a push, as the option
 //! specifies, the push is settled for the user's other devices.
 //!
-//! This happens in the log entry that records the first device's receipt, so it needs no hint, and no later pull, wave
-//! or wake includes the others. The push is [taken back](super::take_back) from them, and they are told to
-//! [dismiss](super::dismissals) it. Exactly one device is first, even if several report in one entry. Receipts beyond
-//! the entry's budget are [deferred](crate::deferred), as if they had arrived later.
+//! This happens in the log entry that records the first device's receipt. So it needs no hint, and no later
+//! pull, wave or wake includes the other devices. The push is [taken back](super::take_back) from them, and
+//! they are told to [dismiss](super::dismissals) it. Exactly one device is first, even if several report in
+//! one entry. Receipts beyond the entry's budget are [deferred](crate::deferred), as if they had arrived
+//! later.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +40,7 @@ use crate::{
 
 /// The number of receipts for a push that are acted on even if the entry's budget is spent.
 const FEW_RECEIPTS: usize = 16;
-/// The cost of finding the other devices of a terminal's user.
+/// The cost, in rows, of finding the other devices of a terminal's user.
 const ROWS_PER_RECEIPT: usize = 6;
 
 impl Tables {
@@ -83,7 +84,6 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     Ok(count)
 }
 
-/// The terminals with a new receipt for one push.
 #[derive(Default)]
 struct Receipts {
     enough: RoaringBitmap,
@@ -97,12 +97,13 @@ pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> 
         return Ok(());
     }
     let by_push = receipts_of_entry(txn)?;
-    // Removing more notices than are added keeps the queue of dismissals short between purges.
+    // An entry adds about one notice for each push. Removing up to twice as many keeps the queue short
+    // between purges.
     dismissals::trim(txn, 2 * by_push.len())?;
     for (id, receipts) in by_push {
-        let Some(push) = PushSets::open_whole(txn, id)? else { continue };
-        // A push that was in flight may have reached a terminal after its dismissal notice, which must then be
-        // repeated.
+        let Some(push) = PushSets::open_by_own_id(txn, id)? else { continue };
+        // These terminals have acknowledged the push after it was dismissed for them. The notice may have
+        // arrived before the push, so it is sent again.
         let late = WakeSet::Dismissed.among(txn, id, &receipts.delivered)?;
         let queue = QueueId::Pushes(push.row.app);
         // A receipt must not overtake a deferred one, which may be that of the user's first device.
@@ -125,7 +126,7 @@ pub(crate) fn step(
     terminals: &TerminalSet,
     cursor: &Key,
 ) -> Result<Rest, StoreError> {
-    let Some(push) = PushSets::open_whole(txn, push)? else { return Ok(None) };
+    let Some(push) = PushSets::open_by_own_id(txn, push)? else { return Ok(None) };
     let mut left = terminals.bitmap().into_owned();
     left.remove_range(..keys::no_of(cursor).map_or(0, |no| no.0));
     let (now, later) = split_at(left, txn.budget.items(ROWS_PER_RECEIPT));
@@ -213,8 +214,8 @@ fn split_users(
     Ok((first, others))
 }
 
-/// Returns the terminals in `set` that are neither their user's first device nor dismissed. A terminal never changes
-/// between those roles, so two devices never dismiss each other.
+/// Returns the terminals in `set` that are neither their user's first device nor dismissed. A terminal gets
+/// one of these two roles at most once, so two devices never dismiss the push for each other.
 fn undecided(tables: &impl Read, push: PushId, mut set: RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
     for role in [WakeSet::First, WakeSet::Dismissed] {
         let decided = role.among(tables, push, &set)?;

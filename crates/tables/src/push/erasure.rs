@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Returns the unfinished erasures of an app, without a read while no app has any.
+/// Returns the unfinished erasures of an app. Reads nothing while no app has any.
 pub(super) fn unfinished(view: &View, app: AppId) -> Result<Option<Erased>, StoreError> {
     if view.agreed.erasing_apps > 0 { Erased::of(view, app) } else { Ok(None) }
 }
@@ -45,9 +45,9 @@ impl<'a> UserFilter<'a> {
         Ok(Self { alias, devices, related })
     }
 
-    /// Returns `None` unless the push was for this user. Otherwise returns the user's device with the best state
-    /// (delivered, then sent, then pending), or `Some(None)` if the audience named the user but had none of their
-    /// devices.
+    /// Returns `None` unless the push was for this user. Otherwise returns the user's device with the best
+    /// state: delivered, then sent, then pending. `Some(None)` means that the audience named the user, but
+    /// contained none of the user's devices.
     pub(super) fn device_in(
         &self,
         tables: &impl Read,

@@ -12,7 +12,7 @@ use super::{
     collapse_keys::{self, Keyed},
     resolved::Resolved,
     sets::{PushSets, personal},
-    small::{self, OVER_QUOTA, Of},
+    small::{self, OVER_QUOTA, SmallIndex},
     waves::Waves,
 };
 use crate::storage::{error::StoreError, txn::Txn};
@@ -31,7 +31,7 @@ pub(super) fn store(
     let key = sets.row.options.collapse_key.clone();
     let keyed = key.as_deref().map(|key| Keyed { app: sets.row.app, key });
     let none = Waves::default();
-    let of = Of {
+    let of = SmallIndex {
         push: sets.id,
         urgent: sets.row.options.urgent,
         is_young: sets.is_young(txn),

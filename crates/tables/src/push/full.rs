@@ -8,9 +8,10 @@
 //! | from 4 | is refused | is stored |
 //! | from 5 | | is dropped |
 //!
-//! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The range from
-//! 4 to 5 leaves room for wills, which cannot be refused. Only the refusal keeps acknowledged messages from being
-//! dropped: the delay is advice to the edge, and is lost with a link.
+//! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The
+//! range from 4 to 5 leaves room for wills, which cannot be refused. The delay alone could not keep
+//! acknowledged messages from being dropped, because it is only advice to the edge and is lost with a link.
+//! The refusal guarantees that.
 
 use cluster_proto::{
     AppId, PushId, TerminalNo,
@@ -31,24 +32,24 @@ use crate::{
     },
 };
 
-// Apply depends on these two multiples.
+// The multiples of the limit in the table above. Apply depends on them.
 const REFUSED_FROM: u64 = 4;
 const DROPPED_FROM: u64 = 5;
 
 /// The longest delay of an acknowledgement for a full backlog, reached just before messages are refused. A refusal is
 /// delayed this long too. Clients commonly wait 10 s or more.
 pub const FULL_DELAY_MS_MAX: u16 = 5_000;
-/// The number of distinct delays, which bounds the number of frames that answer one bundle.
+/// The number of distinct delays. Answering a bundle takes one frame for each delay.
 const DELAY_STEPS: u64 = 32;
 
 /// The subscribers with full backlogs, and the delay that they cause to the publisher's acknowledgement.
 #[derive(Debug, Default)]
-pub(crate) struct Awaited {
+pub(crate) struct AckDelay {
     full: Vec<TerminalNo>,
     delay_ms: u16,
 }
 
-impl Awaited {
+impl AckDelay {
     /// Finds the full backlogs among the subscribers of a topic push with QoS 1 or 2, in an app with
     /// `--when-full wait`. Refuses the push if a backlog has reached `REFUSED_FROM` times the limit. Ignores
     /// subscribers with only QoS 0.
@@ -57,16 +58,16 @@ impl Awaited {
         app: AppId,
         audience: &Resolved,
     ) -> Result<Result<Self, Refusal>, StoreError> {
-        let mut awaited = Self::default();
+        let mut delay = Self::default();
         if audience.len() > SMALL_AUDIENCE_MAX as u64 {
-            return Ok(Ok(awaited));
+            return Ok(Ok(delay));
         }
         let limit = txn.settings().owed_per_terminal_max;
         let refused_from = limit.saturating_mul(REFUSED_FROM);
         for no in audience.any.iter().filter(|no| !audience.marked.contains(*no)) {
             let mut owed = u64::from(owed_count::get(txn, no)?);
             if owed >= limit && deferred::is_cut_off(txn, &txn.agreed, no)? {
-                // Most of the pushes that a cut-off terminal is owed are about to be settled.
+                // Discount the pushes that the terminal's deferred cut-off is about to settle.
                 owed = owed.saturating_sub(refused_from);
             }
             if owed >= refused_from {
@@ -74,17 +75,17 @@ impl Awaited {
                 return Ok(Err(Refusal::BacklogFull(refused_from)));
             }
             if owed >= limit {
-                awaited.full.push(no);
-                awaited.delay_ms = awaited.delay_ms.max(delay_ms(owed - limit, refused_from - limit));
+                delay.full.push(no);
+                delay.delay_ms = delay.delay_ms.max(delay_ms(owed - limit, refused_from - limit));
             }
         }
-        Ok(Ok(awaited))
+        Ok(Ok(delay))
     }
 
     /// Records the delay of an accepted push's acknowledgement, for [`crate::Tables::delays`]. A back-end's call is not
     /// delayed.
     #[inline]
-    pub(crate) fn delay(
+    pub(crate) fn record(
         &self,
         txn: &mut Txn<'_>,
         app: AppId,
@@ -99,8 +100,9 @@ impl Awaited {
     }
 }
 
-/// Returns the delay for a backlog that is `beyond` pushes over the limit, where `room` pushes over it mean refusal.
-/// The delay grows quadratically, so that its steps are small for a fast subscriber and it is long for a slow one.
+/// Returns the delay for a backlog that is `beyond` pushes over the limit. Pushes are refused once `beyond`
+/// reaches `room`. The delay grows quadratically: it is short and finely graded for a subscriber that is
+/// slightly behind, and long for one that is far behind.
 fn delay_ms(beyond: u64, room: u64) -> u16 {
     let step = beyond * DELAY_STEPS / room + 1;
     (u64::from(FULL_DELAY_MS_MAX) * step * step / (DELAY_STEPS * DELAY_STEPS)) as u16
@@ -114,7 +116,7 @@ pub(super) fn is_over_quota(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Re
         return Ok(false);
     }
     let multiple = if when_full::waits(txn, app)? { DROPPED_FROM } else { 1 };
-    // Pushes that are cut off but not settled yet must not displace new ones.
+    // Double the limit during a deferred cut-off, so that its unsettled pushes do not displace new ones.
     let room = if deferred::is_cut_off(txn, &txn.agreed, no)? { 2 * multiple } else { multiple };
     Ok(owed >= limit.saturating_mul(room))
 }

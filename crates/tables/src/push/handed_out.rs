@@ -1,4 +1,5 @@
-//! Indexes by push the deliveries that were written to a connection, and that the session will resume.
+//! Indexes by push the deliveries that are *handed out*: they were written to a connection but not finished,
+//! and the persistent session will resume them.
 //!
 //! Such a delivery may have arrived. So if its push is recalled, expires or is replaced, the terminal settles as sent.
 //! A broad push can have millions of these deliveries, so from level 9 their targets (terminals or shares) are also
@@ -16,10 +17,10 @@ use crate::{
 impl Tables {
     /// Returns the member whose session has begun the QoS 2 delivery of a share's push.
     pub fn begun_by(&self, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
-        self.ask(|view| holder(view, push, share))
+        self.ask(|view| resuming_terminal(view, push, share))
     }
 
-    /// Returns whether [`Self::begun_by`] finds a member for any of these pushes, which must ascend.
+    /// Returns whether [`Self::begun_by`] finds a member for any of `pushes`, which must be sorted.
     pub fn is_any_begun(&self, pushes: impl Iterator<Item = PushId>, share: TerminalNo) -> bool {
         let prefixes: Vec<_> = pushes.map(|push| keys::handed_out_for(push, share)).collect();
         let (Some(first), Some(last)) = (prefixes.first(), prefixes.last()) else { return false };
@@ -30,8 +31,9 @@ impl Tables {
     }
 }
 
-/// Returns a terminal whose session resumes the delivery of `push` for `target`.
-pub(super) fn holder(
+/// Returns a terminal whose session will resume the delivery of `push` for `target`, which is the terminal
+/// itself or its share.
+pub(super) fn resuming_terminal(
     tables: &impl Read,
     push: PushId,
     target: TerminalNo,
@@ -64,18 +66,19 @@ pub(crate) fn remove(
 ) -> Result<(), StoreError> {
     txn.delete(keys::handed_out(push, target, no, packet_id));
     let key = keys::handed_out_set(push, target);
-    // A bundled push is small, and has no sets.
+    // A push in a bundle is small, and only broad pushes have these bitmaps.
     if txn.has(Feature::ExactOutcomes)
         && !txn.is_in_young_bundle(push)
         && txn.existing_set_mut(key.clone())?.is_some()
-        && holder(txn, push, target)?.is_none()
+        && resuming_terminal(txn, push, target)?.is_none()
     {
         txn.set_mut(key)?.remove(target.0);
     }
     Ok(())
 }
 
-/// Returns the targets whose sessions resume a delivery of `push`. Covers `terminals`, and may include others.
+/// Returns the terminals and shares for which a session will resume a delivery of `push`. The result includes
+/// all such members of `terminals`, and may include others with nearby numbers.
 pub(crate) fn targets_around(
     tables: &impl Read,
     push: PushId,

@@ -15,8 +15,7 @@ use crate::{
 /// The cost of indexing one owed row: reading it and its push, and writing the index row.
 const ROWS_EACH: usize = 3;
 
-/// Starts building the index, and defers what exceeds the entry's budget. Must be called when the cluster reaches level
-/// 9.
+/// Starts building the index, and defers what exceeds the entry's budget. Called on the raise to level 9.
 pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if step(txn, &Key::new())?.is_some() {
         deferred::append(txn, QueueId::Cluster, Work::IndexByApp)?;
@@ -38,7 +37,7 @@ fn blocks(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
     txn.budget.charge(page.len() * ROWS_EACH);
     for key in page {
         let block = keys::owing_block_of(&key).ok_or_else(|| StoreError::damaged("owed key", &key))?;
-        if let Some(push) = PushSets::open_whole(txn, keys::push_in(&key)?)? {
+        if let Some(push) = PushSets::open_by_own_id(txn, keys::push_in(&key)?)? {
             txn.put(push.index().by_app(block), &());
         }
     }

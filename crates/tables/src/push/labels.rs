@@ -26,10 +26,8 @@ use crate::{
 /// Reading one block of a broad push takes as long as reading this many small pushes.
 const PUSHES_LIKE_A_BLOCK: usize = 50;
 
-/// The status of one push of a campaign.
 #[derive(Clone, Debug)]
 pub struct CampaignPush {
-    /// The push's id.
     pub id: PushId,
     /// When the push was accepted, in log time.
     pub accepted_at_ms: u64,
@@ -37,7 +35,6 @@ pub struct CampaignPush {
     pub expires_at_ms: u64,
     /// Whether the push is settled, so that no terminal is or will be pending.
     pub is_settled: bool,
-    /// The number of terminals in each state.
     pub counts: Counts,
 }
 
@@ -112,7 +109,7 @@ pub(crate) fn visit_audience(
 ) -> Result<Result<(), Refusal>, StoreError> {
     let mut pushes = campaign(tables, app, label, PushId(0), PUSHES_IN_AUDIENCE_MAX + 2)?;
     pushes.retain(|push| Some(*push) != own);
-    // Refuse an unknown label, because inside a `not` a mistyped one would select everyone.
+    // Refuse an unknown label. Otherwise a mistyped label inside a `not` would select everyone.
     if pushes.is_empty() {
         return Ok(Err(Refusal::UnknownLabel(label.to_string())));
     }
@@ -126,8 +123,10 @@ pub(crate) fn visit_audience(
             return Ok(Err(Refusal::CampaignTooLarge(label.to_string())));
         }
         let terminals = match who {
-            Who::Pending => sign_outs::without_taken(tables, &sets, sets.whole(tables, State::Pending)?)?,
-            Who::Delivered => sets.whole(tables, State::Delivered)?,
+            Who::Pending => {
+                sign_outs::without_taken(tables, &sets, sets.all_in_state(tables, State::Pending)?)?
+            }
+            Who::Delivered => sets.all_in_state(tables, State::Delivered)?,
             Who::Reported(what) => sets.reported(tables, what)?,
             Who::Woken => WakeSet::Marked(Mark::Woken).all(tables, sets.id)?,
         };

@@ -39,7 +39,6 @@ const PAYLOAD_BYTES_PER_WORK: u64 = 1_024;
 /// The conditions of a search, all of which a push must meet. Times are log times.
 #[derive(Clone, Debug, Default)]
 pub struct PushQuery {
-    /// The app that owns the push.
     pub app: AppId,
     /// The earliest time of acceptance, inclusive.
     pub since_ms: u64,
@@ -49,7 +48,6 @@ pub struct PushQuery {
     pub before: Option<PushId>,
     /// A valid topic filter that the push's topic must match.
     pub topic: Option<String>,
-    /// Labels that the push must all have.
     pub labels: Vec<PushLabel>,
     /// A terminal that must be in the audience.
     pub terminal: Option<TerminalNo>,
@@ -59,7 +57,6 @@ pub struct PushQuery {
     pub reported: Option<AppReceipt>,
     /// The only ids to consider, in ascending order.
     pub among: Option<Vec<PushId>>,
-    /// The kind of push.
     pub kind: Option<ListKind>,
     /// Whether to omit pushes whose audience is not resolved yet, and whose counts are therefore meaningless.
     pub needs_audience: bool,
@@ -67,27 +64,21 @@ pub struct PushQuery {
     pub preview: Option<fn(&Message) -> String>,
 }
 
-/// A kind of push that can be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListKind {
-    /// From this kind of sender.
     From(Sender),
-    /// With any label.
     Labelled,
-    /// With a time, a pace or stages, and not fully released.
+    /// With a start time, a pace or stages, and not fully released.
     Scheduled,
     /// Scheduled, and held.
     Held,
 }
 
-/// A push that matches a query.
 #[derive(Clone, Debug)]
 pub struct FoundPush {
-    /// The push's id.
     pub id: PushId,
     /// The push's record, with an empty payload.
     pub record: PushRecord,
-    /// The number of terminals in each state.
     pub counts: Counts,
     /// The state of [`PushQuery::terminal`], or of `device`.
     pub state: Option<State>,
@@ -97,7 +88,6 @@ pub struct FoundPush {
     pub preview: String,
 }
 
-/// One page of results.
 #[derive(Clone, Debug, Default)]
 pub struct FoundPushes {
     /// The pushes, newest first.
@@ -127,7 +117,7 @@ impl Tables {
                 let is_early = |key: &[u8], bytes: &[u8]| {
                     Ok(StoredPush::decode(key, bytes)?.accepted_at_ms() < until_ms)
                 };
-                // Search all ids, because `end` may be inside a bundle.
+                // Search up to `next`, because a bundle's key has its last id, which may lie beyond `end`.
                 let late =
                     first_not_early(tables, (oldest.0, next.0), |id| keys::push(PushId(id)), is_early)?;
                 end = end.min(PushId(late));
@@ -153,7 +143,6 @@ impl Tables {
         }))
     }
 
-    /// Returns the app's push with this idempotency key.
     pub fn push_by_key(&self, app: AppId, key: &str) -> Option<PushId> {
         let row = self.ask(|view| read::<IdempotencyRow>(view, &keys::idempotency(app, key)));
         row.map(|row| row.push)
@@ -168,7 +157,7 @@ struct Search<'a, F> {
     found: FoundPushes,
     work: u64,
     last: Option<(PushId, u64)>,
-    /// The last result of [`Self::sender`], which holds for the rest of its bundle.
+    /// The last result of [`Self::sender`]. It is reused for the other pushes of the same bundle.
     last_sender: Option<(Home, Sender)>,
     level: Level,
     erased: Option<Erased>,
@@ -241,7 +230,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
 
     fn look_up(&mut self, id: PushId) -> Result<bool, StoreError> {
         self.work += WORK_OF_A_READ;
-        PushSets::open_whole(self.tables, id)?.map_or(Ok(true), |push| self.look_at(push))
+        PushSets::open_by_own_id(self.tables, id)?.map_or(Ok(true), |push| self.look_at(push))
     }
 
     /// Adds a push to the page if it matches, and returns whether the search continues.

@@ -1,4 +1,4 @@
-//! Computes when a push at a local time reaches its next zone, and expires it zone by zone.
+//! Computes when a push scheduled for a local time reaches its next time zone, and expires it zone by zone.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns a push's local time, if it has one.
     pub fn local_time_of(&self, push: PushId) -> Option<(String, IfPast)> {
         let local = self.ask_push(push, localized::row)??.local_time?;
         Some((local.text, local.if_past))
@@ -42,12 +41,12 @@ impl Tables {
     }
 }
 
-/// Returns a push's local time and its time to live in each zone, if it has one.
+/// Returns a push's local time and the time to live in each zone, or `None` if it has no local time.
 pub(crate) fn of(tables: &impl Read, push: &PushSets) -> Result<Option<(LocalTime, u64)>, StoreError> {
     Ok(localized::row(tables, push)?.and_then(|row| Some((row.local_time?, row.ttl_ms))))
 }
 
-/// Returns when a local time comes in a zone, or in the app's default zone, in log time.
+/// Returns the log time at which `local` occurs in `zone`. The app's default replaces an unknown zone.
 pub(crate) fn due_in(
     txn: &Txn<'_>,
     app: AppId,
@@ -60,30 +59,31 @@ pub(crate) fn due_in(
     Ok(local.groups.get(index).map_or(0, |group| txn.agreed.time.log_ms(group.at_ms)))
 }
 
-/// If `local` has not come yet in any zone that the app uses, returns the log time at which it next comes in any zone.
-/// Otherwise returns `None`.
+/// Returns the log time until which a release at `local` has nothing to do, which is when `local` next occurs
+/// in any zone. Returns `None` once `local` has occurred in a zone that the app uses.
 pub(super) fn idle_until(txn: &Txn<'_>, app: AppId, local: &LocalTime) -> Result<Option<u64>, StoreError> {
     let is_idle = times_in_use(txn, app, local)?.into_iter().all(|at_ms| at_ms > txn.true_ms());
     Ok(next_group_ms(txn, local).filter(|_| is_idle))
 }
 
-/// Like [`follow_zones`], but never moves the expiry earlier. This is needed because a correction of the clock takes
-/// several entries to reach every push.
-pub(super) fn outlast_zones(
+/// Like [`move_expiry_to_last_zone`], but never moves the expiry earlier. A correction of the clock takes
+/// several log entries to reach every push, and this keeps a push from expiring too early in the meantime.
+pub(super) fn extend_expiry_to_last_zone(
     txn: &mut Txn<'_>,
     push: &mut PushSets,
     local: &LocalTime,
     ttl_ms: u64,
 ) -> Result<(), StoreError> {
     if end_ms(txn, local, ttl_ms) > push.row.expires_at_ms {
-        follow_zones(txn, push, local, ttl_ms)
+        move_expiry_to_last_zone(txn, push, local, ttl_ms)
     } else {
         Ok(())
     }
 }
 
-/// Moves a push's expiry to that of its last zone, after a correction of the clock. Released waves keep theirs.
-pub(super) fn follow_zones(
+/// Recomputes a push's expiry after a correction of the clock: it expires when its last zone does. Waves that
+/// are already released keep their expiry.
+pub(super) fn move_expiry_to_last_zone(
     txn: &mut Txn<'_>,
     push: &mut PushSets,
     local: &LocalTime,
@@ -93,9 +93,9 @@ pub(super) fn follow_zones(
     let of_waves_ms = push.waves(txn)?.iter().map(|(_, slice)| slice.expires_at_ms(before_ms)).max();
     let after_ms = end_ms(txn, local, ttl_ms).max(of_waves_ms.unwrap_or(0));
     if after_ms != before_ms {
-        push.live_from(txn, before_ms, after_ms)?;
+        push.shift_expiry(txn, before_ms, after_ms)?;
         if of_waves_ms == Some(before_ms) {
-            // The last waves relied on the push's old entry in the expiry queue, so restore it for them.
+            // `shift_expiry` has removed the timer at the old expiry, but the last waves still expire then.
             txn.put_timer(push.row.app, keys::expiry(before_ms, push.id), &());
         }
     }
@@ -115,12 +115,13 @@ fn times_in_use(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<Vec
     Ok(zones.in_use().filter_map(|index| local.groups.get(index)).map(|group| group.at_ms).collect())
 }
 
-/// Expires the waves whose zones' time to live has ended. Returns whether the push is at a local time and has not yet
-/// expired as a whole.
+/// Expires the waves of a push at a local time whose time to live has ended. Returns `true` if the push lives
+/// on in other zones. Returns `false` if the caller must expire the entire push, as for any push without a
+/// local time.
 pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
     let Some((local, ttl_ms)) = of(txn, push)? else { return Ok(false) };
     if push.row.release.is_some_and(|release| release.phase != ReleasePhase::Done) {
-        outlast_zones(txn, push, &local, ttl_ms)?;
+        extend_expiry_to_last_zone(txn, push, &local, ttl_ms)?;
     }
     let mut over = BTreeMap::<u64, Vec<PushId>>::new();
     for (wave, slice) in push.waves(txn)?.iter() {
@@ -141,7 +142,7 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
     let lives_on = txn.now_ms() < push.row.expires_at_ms;
     if lives_on {
         let mut expired = push.pending_of(txn, &expired)?;
-        // `take_back` does not work for a share, which therefore settles when the whole push expires.
+        // `take_back` does not work for a share, which stays pending until the entire push expires.
         for no in expired.range(TerminalNo::UNREGISTERED_FIRST.0..).collect::<Vec<_>>() {
             if txn.get(&keys::share(TerminalNo(no)))?.is_some() {
                 expired.remove(no);
@@ -152,16 +153,17 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
     Ok(lives_on)
 }
 
-/// Returns the terminals that may have a push at a local time in flight, even if the command that expires it does not
-/// name them. The leader may have built that command for one zone's expiry, and handed the push out in other zones
-/// afterwards.
+/// Returns the terminals that may have a push at a local time in flight, even if the command that expires the
+/// push does not list them. The leader may have built that command for the expiry of one zone, and then
+/// dispatched the push in other zones.
 ///
-/// Returns none for a push from before level 9, because the leader could not tell which terminals never got it.
-pub(super) fn possible_holders(txn: &Txn<'_>, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
+/// Returns none for a push that was accepted below level 9. The terminals would stay pending until the leader
+/// settles them, and for such a push the leader cannot tell which of them never got it.
+pub(super) fn possibly_in_flight(txn: &Txn<'_>, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     if of(txn, push)?.is_none() || !written::is_complete(txn, push.id)? {
         return Ok(RoaringBitmap::new());
     }
-    let released = push.released(txn, &push.whole(txn, State::Pending)?)?;
+    let released = push.released(txn, &push.all_in_state(txn, State::Pending)?)?;
     let waves = push.waves(txn)?;
     // Terminals whose sessions have an unfinished delivery settle as sent anyway.
     let handed_out = push.handed_out(txn, &waves, &released)?;

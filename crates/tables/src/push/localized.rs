@@ -1,5 +1,5 @@
-//! Stores what makes a push *localized*: its translations, its variants and its local time. The waves of such a push
-//! store their members.
+//! Stores what makes a push *localized*: its translations, its variants and its local time. Each wave of such
+//! a push stores the set of its terminals.
 
 use cluster_proto::{
     PushId,
@@ -16,7 +16,6 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The localized parts of a push that is being accepted.
 #[derive(Debug)]
 pub(crate) struct Localized {
     texts: Vec<Translation>,
@@ -42,17 +41,17 @@ impl Localized {
         Self { texts, row, variants }
     }
 
-    /// Adds a release plan to `options` if it has none, because a localized push needs waves. Returns the options and
-    /// the push's total time to live, which with a local time lasts from the first zone's time to the last zone's
-    /// expiry.
+    /// Adds a release plan to `options` if it has none, because a localized push needs waves. Returns the
+    /// options and the push's total time to live. With a local time, that lasts from the start in the first
+    /// zone to the expiry in the last.
     pub(super) fn plan(&self, txn: &Txn<'_>, mut options: PushOptions) -> (PushOptions, u64) {
         let plan = options.release.get_or_insert(ReleasePlan::IMMEDIATE);
         let mut ttl_ms = self.row.ttl_ms;
         if let Some((first, last)) =
             self.row.local_time.as_ref().and_then(|it| it.groups.first().zip(it.groups.last()))
         {
-            // The start is always in the future, so that accepting neither releases the push nor evaluates a late
-            // audience.
+            // Keep the start in the future, so that accepting the push neither releases it nor evaluates a
+            // late audience.
             plan.not_before_ms = first.at_ms.max(txn.true_ms() + 1);
             ttl_ms = last.at_ms.saturating_add(ttl_ms).saturating_sub(plan.not_before_ms);
         }
@@ -86,8 +85,8 @@ pub(crate) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<Localize
 /// there were. Must be called before the rows of its waves are deleted.
 pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let row = row(txn, push)?;
-    // A push that is not localized may still have rows here: a frequency cap may be set after the push was accepted,
-    // and then counts its later waves and its fallback too.
+    // A push that is not localized may still have frequency cap records. A cap that was set after the push
+    // was accepted applies to its later waves and to its fallback.
     if row.is_none() && !(txn.agreed.has_rules && (push.row.release.is_some() || txn.agreed.has_fallbacks)) {
         return Ok(0);
     }
@@ -104,7 +103,8 @@ pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     Ok(count)
 }
 
-/// Returns when a wave expires, if that is before its push does. The push is in the expiry queue at that time too.
+/// Returns when a wave expires, if that is before its push does. The expiry queue has an extra entry for the
+/// push at that time.
 pub(super) fn early_expiry(push: &PushSets, wave: Slice) -> Option<u64> {
     Some(wave.expires_at_ms(push.row.expires_at_ms)).filter(|at_ms| *at_ms < push.row.expires_at_ms)
 }

@@ -9,7 +9,7 @@ use crate::{
 
 /// A block that is read through the view enters the view's cache, so the cache shows whether a read used the view.
 #[test]
-fn the_sets_of_broad_pushes_are_read_for_callers_without_the_lock_of_the_view() {
+fn queries_read_the_sets_of_broad_pushes_without_locking_the_view() {
     let mut store = Store::new();
     store.register(1_000);
     let push = store.push(PushKind::Identity, Audience::All);

@@ -1,9 +1,9 @@
 //! Stores the members of waves that were chosen by language or time zone. A terminal's language and zone can change, so
 //! the members cannot be recomputed.
 //!
-//! A wave has one set in each block, keyed by its highest member. The search for a terminal begins at its own number,
-//! and so skips the earlier waves of a paced release. Each block also has a set of all released terminals, so that an
-//! unreleased terminal needs no search.
+//! A wave has one set in each block, and the set's key contains its highest member. The search for a
+//! terminal's wave starts at the key with the terminal's own number, which skips the earlier waves of a paced
+//! release. Each block also has a set of all released terminals, so an unreleased terminal needs no search.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +83,6 @@ pub(crate) fn page(
     Ok(page)
 }
 
-/// Returns those of `terminals` that are in any wave.
 pub(super) fn released(
     tables: &impl Read,
     push: PushId,
@@ -96,7 +95,6 @@ pub(super) fn released(
     Ok(released)
 }
 
-/// Returns those of `terminals` that are in no wave.
 pub(super) fn unreleased(
     tables: &impl Read,
     push: PushId,
@@ -127,7 +125,7 @@ pub(super) fn by_wave(
     Ok(waves)
 }
 
-/// Returns a terminal's wave. Decodes no set, because every pull of a pending terminal asks this.
+/// Returns a terminal's wave. Tests the encoded sets without decoding them, because this runs for every pull.
 pub(super) fn wave_of(
     tables: &impl Read,
     push: PushId,

@@ -1,8 +1,9 @@
-//! Finds the pushes that a terminal still shows only because the newer push with their collapse key was
-//! [dismissed](super::enough) before it arrived.
+//! Finds *outdated* pushes. A terminal still shows such a push because a newer one with the same collapse
+//! key, which would have replaced it, was [dismissed](super::enough) before it arrived.
 //!
-//! An older push that has settled is in no index, so the dismissal cannot name it. The newer push is indexed instead,
-//! until it is purged, and is looked up when the terminal asks about what it shows.
+//! The dismissal cannot name the older push, because a settled push is in no index by collapse key. So the
+//! newer push is indexed until it is purged. It is looked up when the terminal asks about the pushes that it
+//! shows.
 
 use cluster_proto::{Feature, PushId, State, TerminalNo, rows::AudienceRow};
 use roaring::RoaringBitmap;
@@ -21,7 +22,8 @@ use crate::{
 const EXAMINED_MAX: usize = 16;
 
 impl Tables {
-    /// Returns whether a terminal has this push, and a later one with its collapse key was dismissed for the terminal.
+    /// Returns whether the terminal has received this push, and a later push with the same collapse key was
+    /// dismissed for the terminal.
     pub fn is_outdated(&self, push: PushId, no: TerminalNo) -> bool {
         let has_enough = self.view().agreed.has_enough;
         has_enough && self.ask_push(push, |view, push| is_outdated(view, push, no)).unwrap_or(false)
@@ -63,7 +65,7 @@ fn is_outdated(tables: &impl Read, shown: &PushSets, no: TerminalNo) -> Result<b
     let shown_place = place(tables, shown, no)?;
     for id in entries.iter().filter_map(|entry| keys::dismissed_push_of(entry)) {
         if WakeSet::Dismissed.block(tables, id, no.block())?.contains(no.0)
-            && let Some(dismissed) = PushSets::open_whole(tables, id)?
+            && let Some(dismissed) = PushSets::open_by_own_id(tables, id)?
             && place(tables, &dismissed, no)? > shown_place
         {
             return Ok(true);
@@ -72,7 +74,7 @@ fn is_outdated(tables: &impl Read, shown: &PushSets, no: TerminalNo) -> Result<b
     Ok(false)
 }
 
-/// Returns the id under which a push was released to a terminal, or its own if it was dismissed before that.
+/// Returns the id under which a push was released to a terminal, or the push's own id if it never was.
 fn place(tables: &impl Read, push: &PushSets, no: TerminalNo) -> Result<PushId, StoreError> {
     let waves = push.by_wave(tables, &RoaringBitmap::from([no.0]))?;
     Ok(waves.first().map_or(push.id, |(wave, _)| *wave))

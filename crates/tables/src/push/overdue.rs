@@ -13,9 +13,8 @@ use crate::{
 /// A release that was unfinished at the end of the restored data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfinished {
-    /// The name of its app.
+    /// The name of the push's app.
     pub app: String,
-    /// Its push.
     pub push: PushId,
     /// When its next wave was or is due, as a true time.
     pub due_ms: u64,
@@ -23,17 +22,15 @@ pub struct Unfinished {
     pub expires_ms: u64,
     /// The number of terminals to which the push was released.
     pub released: u64,
-    /// The number of terminals in the push's audience.
     pub audience: u64,
 }
 
 impl Tables {
-    /// Returns the pushes whose release continues by itself, in the order in which they are due.
+    /// Returns the pushes whose release waits for its next wave and is not held, earliest due first.
     pub fn scheduled(&self) -> Vec<PushId> {
         self.ask(waiting)
     }
 
-    /// Describes the releases of these pushes.
     pub fn unfinished(&self, pushes: &[PushId]) -> Vec<Unfinished> {
         self.ask(|view| {
             let mut all = Vec::new();
@@ -52,7 +49,6 @@ impl Tables {
         })
     }
 
-    /// Returns those of `pushes` whose release is held.
     pub fn still_held(&self, pushes: &[PushId]) -> Vec<PushId> {
         self.ask(|view| {
             let mut held = Vec::new();
@@ -77,13 +73,14 @@ pub(crate) fn hold(txn: &mut Txn<'_>) -> Result<Vec<PushId>, StoreError> {
         if sets.row.release.is_some_and(|release| release.due_ms > txn.now_ms()) {
             break;
         }
-        // A push at a local time also becomes due in zones where it has no terminals, which is no reason to hold it.
+        // A push at a local time is also due when that time comes in a zone where it has no terminals. The
+        // old cluster cannot have sent anything then, so the push is not held.
         if let Some((local, _)) = local_time::of(txn, &sets)?
             && let Some(due_ms) = zone_steps::nobody_due_until(txn, &sets, &local)?
         {
             release::wait_until(txn, &mut sets, due_ms);
         } else {
-            release::hold_back(txn, &mut sets)?;
+            release::hold_if_waiting(txn, &mut sets)?;
             deadlines::hold(txn, &sets)?;
             held.push(push);
         }

@@ -8,8 +8,8 @@
 //! block at every accept, and the count would depend on whether other terminals of the block have received them.
 //!
 //! # Limits
-//! The first pull after a restart reads, in several turns, every broad push that is still owed to many terminals of its
-//! block. Pushes that are released in waves are visited again for every page.
+//! After a restart, a terminal's first pull reads every broad push that is still owed to many terminals of
+//! its block, which takes several turns. Pushes that are released in waves are visited again for every page.
 
 use cluster_proto::{
     LeaderMs, PushHead, PushId, TerminalNo, TerminalSet,
@@ -33,15 +33,14 @@ use crate::{
     },
 };
 
-/// The most pages that are read under one hold of the view's lock, during which apply waits.
+/// The most pages that are read while the view's lock is held once. Apply waits for that lock.
 const PAGES_AT_ONCE: usize = 16;
 
-/// A push that a terminal is owed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwedRow {
     /// The id, expiry and priority. For a push with a plan, the id is that of this terminal's wave.
     pub head: PushHead<LeaderMs>,
-    /// The id of the whole push.
+    /// The push's own id, even if `head` has that of a wave.
     pub of: PushId,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: bool,
@@ -74,9 +73,10 @@ impl Tables {
         self.ask(|view| list(view, no, (after, upto), now_ms, limit))
     }
 
-    /// Returns the terminals in `nos`, which must ascend, that may be owed a push. Reads the index in one pass.
+    /// Returns the terminals in `nos`, which must be in ascending order, that may be owed a push. Reads the
+    /// index in one pass.
     pub fn who_is_owed(&self, nos: &[TerminalNo]) -> TerminalSet {
-        self.ask(|view| whom(view, nos))
+        self.ask(|view| who_is_owed(view, nos))
     }
 
     /// Returns a terminal's next pushes, like [`Tables::owed`] but urgent ones first. `after` has a position for each
@@ -93,7 +93,7 @@ impl Tables {
         limit: usize,
         turn: usize,
     ) -> Option<Vec<OwedRow>> {
-        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::patience(turn), &mut None))
+        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::run_budget(turn), &mut None))
     }
 
     /// Like the first turn of [`Self::owed_page`], for each request. Consecutive requests with ascending terminal
@@ -114,28 +114,26 @@ impl Tables {
 
     /// Counts, up to `limit`, the owed pushes that precede `push` in a terminal's delivery order.
     pub fn owed_before(&self, no: TerminalNo, push: PushId, urgent: bool, limit: usize) -> usize {
-        self.count_in_turns(|view, patience| before(view, no, push, urgent, limit, patience))
+        self.count_in_turns(|view, run_budget| before(view, no, push, urgent, limit, run_budget))
     }
 
-    /// Counts the pushes that are pending for a terminal, up to `limit`.
     pub fn owed_len(&self, no: TerminalNo, limit: usize) -> usize {
-        self.count_in_turns(|view, patience| len(view, no, limit, patience))
+        self.count_in_turns(|view, run_budget| len(view, no, limit, run_budget))
     }
 
     /// Returns the lowest id among a terminal's pending pushes, released or not. Reads the terminal's whole backlog.
     pub fn oldest_owed(&self, no: TerminalNo) -> Option<PushId> {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
-        turns.find_map(|turn| self.ask(|view| oldest(view, no, search::patience(turn)))).flatten()
+        turns.find_map(|turn| self.ask(|view| oldest(view, no, search::run_budget(turn)))).flatten()
     }
 
     /// Repeats a [`Search`] until it completes. Apply can run between the turns.
     fn count_in_turns(&self, count: impl Fn(&View, usize) -> Result<Option<usize>, StoreError>) -> usize {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
-        turns.find_map(|turn| self.ask(|view| count(view, search::patience(turn)))).unwrap_or(0)
+        turns.find_map(|turn| self.ask(|view| count(view, search::run_budget(turn)))).unwrap_or(0)
     }
 }
 
-/// See `Tables::owed`.
 fn list(
     view: &View,
     no: TerminalNo,
@@ -151,9 +149,9 @@ fn list(
     Ok(owed)
 }
 
-/// Returns the terminals in `nos`, which must ascend, that are owed a push in a young bundle, have an owed row, or are
-/// in a block that has one.
-fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
+/// Returns the terminals in `nos` that are owed a push in a young bundle, have an owed row, or are in a block
+/// that has one. `nos` must be in ascending order.
+fn who_is_owed(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
     let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(TerminalSet::new()) };
     let steps = |first: Key, last: Key| view.db.steps(&first, keys::prefix_end(&last));
     let mut own = steps(keys::owed_all(*first), keys::owed_all(*last))?;
@@ -170,21 +168,21 @@ fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
     Ok(owed)
 }
 
-/// See `Tables::owed_page`. Returns `None` if the [`Search`] uses up its `patience`.
+/// See `Tables::owed_page`. Returns `None` if the [`Search`] uses up its `run_budget`.
 fn page<'a>(
     view: &'a View,
     no: TerminalNo,
     (after, upto): (After, PushId),
     now_ms: u64,
     limit: usize,
-    patience: usize,
+    run_budget: usize,
     cursor: &mut Option<Steps<'a>>,
 ) -> Result<Option<Vec<OwedRow>>, StoreError> {
     if deferred::is_cut_off(view, &view.agreed, no)? {
         return Ok(None);
     }
     let own = OwedRows::of_terminal(view, no, cursor)?;
-    let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
+    let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, run_budget)? };
     let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;
     owed.extend(rows.of_priority(false, (after.ordinary, upto), limit - owed.len())?);
     Ok((!rows.of_block.has_given_up()).then_some(owed))
@@ -201,7 +199,7 @@ fn some_pages(
     let few = &requests[..requests.len().min(PAGES_AT_ONCE)];
     let mut cursor = None;
     for &PageRequest { no, after, max, .. } in few.chunk_by(|one, next| one.no < next.no).take(1).flatten() {
-        let rows = page(view, no, (after, upto), now_ms, max.into(), search::patience(1), &mut cursor)?;
+        let rows = page(view, no, (after, upto), now_ms, max.into(), search::run_budget(1), &mut cursor)?;
         if pages.push_mut(rows).is_none() {
             break;
         }
@@ -209,18 +207,18 @@ fn some_pages(
     Ok(())
 }
 
-/// See `Tables::owed_before`. Returns `None` if the search uses up its `patience`.
+/// See `Tables::owed_before`. Returns `None` if the search uses up its `run_budget`.
 fn before(
     view: &View,
     no: TerminalNo,
     push: PushId,
     urgent: bool,
     limit: usize,
-    patience: usize,
+    run_budget: usize,
 ) -> Result<Option<usize>, StoreError> {
     let all = PushId(u64::MAX);
     let older = PushId(push.0.saturating_sub(1));
-    let mut rows = Rows::new(view, no, 0, patience)?;
+    let mut rows = Rows::new(view, no, 0, run_budget)?;
     let mut count = rows.of_priority(true, (PushId(0), if urgent { older } else { all }), limit)?.len();
     if !urgent {
         count += rows.of_priority(false, (PushId(0), older), limit - count)?.len();
@@ -240,8 +238,14 @@ struct Rows<'a> {
 impl<'a> Rows<'a> {
     /// Creates a reader that bypasses the cache for the terminal's own rows, because a share's rows change constantly,
     /// and few are read at a time.
-    fn new(view: &'a View, no: TerminalNo, now_ms: u64, patience: usize) -> Result<Self, StoreError> {
-        Ok(Self { view, no, now_ms, own: OwedRows::Queued(view), of_block: Search::new(view, no, patience)? })
+    fn new(view: &'a View, no: TerminalNo, now_ms: u64, run_budget: usize) -> Result<Self, StoreError> {
+        Ok(Self {
+            view,
+            no,
+            now_ms,
+            own: OwedRows::Queued(view),
+            of_block: Search::new(view, no, run_budget)?,
+        })
     }
 
     /// Returns up to `limit` owed pushes of one priority, in id order. Callers must read the urgent ones first.
@@ -289,15 +293,15 @@ impl<'a> Rows<'a> {
                 Ok(owed.len() - before < limit)
             };
             let from = key(urgent, no, first);
-            // On the first page, scan from the key prefix of this priority and size. Only such a scan records the
-            // range's first row, at which later scans can begin.
+            // For the first page, start at the prefix of this priority and audience size. Only a scan from
+            // the prefix remembers the first row that it finds, which lets later scans skip the tombstones
+            // before that row.
             let from = keys::queue_of(&from).filter(|_| first == PushId(1)).unwrap_or(&from);
             self.own.visit(from, &keys::after(key(urgent, no, upto)), visit)?;
         }
         Ok(())
     }
 
-    /// Adds up to `limit` pushes of young bundles.
     fn add_young(
         &self,
         urgent: bool,
@@ -325,7 +329,8 @@ impl<'a> Rows<'a> {
         let before = owed.len();
         let block = no.block();
         let end = keys::after(keys::block_pending(urgent, block, upto));
-        // On the first page, start at the key prefix, as `Search::count` does, so that both use the same cached runs.
+        // For the first page, start at the key prefix, as `Search::count` does. The cache of runs is keyed by
+        // the start of each run, so both searches then share it.
         let from = if first == PushId(1) {
             keys::block_pendings(urgent, block)
         } else {
@@ -344,7 +349,8 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// Adds the block's pushes with a plan. Visits all their rows, which are ordered by push id and not by wave id.
+    /// Adds the pushes with a plan from the rows of the terminal's block. Must visit all these rows, because
+    /// they are ordered by push id, whereas `first..=upto` applies to the ids of waves.
     fn add_planned(
         &mut self,
         urgent: bool,
@@ -395,10 +401,10 @@ fn is_replaced(
     Ok(collapse_keys::replaced_for(tables, push)?.contains(no.0))
 }
 
-/// See `Tables::owed_len`. Returns `None` if the search uses up its `patience`.
-fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Option<usize>, StoreError> {
+/// See `Tables::owed_len`. Returns `None` if the search uses up its `run_budget`.
+fn len(view: &View, no: TerminalNo, limit: usize, run_budget: usize) -> Result<Option<usize>, StoreError> {
     let mut len = own_pushes(view, no, limit)?.len() + view.young.owed_ids(no).take(limit).count();
-    let mut of_block = Search::new(view, no, patience)?;
+    let mut of_block = Search::new(view, no, run_budget)?;
     for urgent in [true, false] {
         len += of_block.count(keys::block_pendings(urgent, no.block()))?;
         len += of_block.count(keys::block_planneds(urgent, no.block()))?;
@@ -406,11 +412,11 @@ fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Opt
     Ok((!of_block.has_given_up()).then_some(len.min(limit)))
 }
 
-/// See `Tables::oldest_owed`. The outer `None` means that the search has used up its `patience`.
-fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<PushId>>, StoreError> {
+/// See `Tables::oldest_owed`. The outer `None` means that the search has used up its `run_budget`.
+fn oldest(view: &View, no: TerminalNo, run_budget: usize) -> Result<Option<Option<PushId>>, StoreError> {
     let mut pushes = own_pushes(view, no, usize::MAX)?;
     pushes.extend(view.young.owed_ids(no).min());
-    let mut of_block = Search::new(view, no, patience)?;
+    let mut of_block = Search::new(view, no, run_budget)?;
     for urgent in [true, false] {
         for lot in [keys::block_pendings(urgent, no.block()), keys::block_planneds(urgent, no.block())] {
             let end = keys::prefix_end(&lot);

@@ -1,7 +1,8 @@
 //! Counts the small pushes that each terminal is owed, for the limit of its backlog.
 //!
-//! Apply caches the counts. After a restart it recounts a short backlog from its rows. From level 9 the count of a long
-//! backlog is stored, because one entry may name thousands of terminals with full backlogs.
+//! Apply caches the counts. After a restart, it recounts a short backlog from its rows. From level 9, the
+//! count of a long backlog is stored, because one entry could otherwise have to recount thousands of full
+//! backlogs.
 
 use cluster_proto::{Feature, TerminalNo};
 
@@ -11,7 +12,6 @@ use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
 /// Apply depends on this.
 const STORED_FROM: u32 = 32;
 
-/// Returns how many small pushes a terminal is owed.
 #[inline]
 pub(super) fn get(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> {
     if let Some(count) = txn.memory.owed(no) {
@@ -41,7 +41,6 @@ pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
     }
 }
 
-/// Subtracts a push that is no longer pending from a terminal's count.
 #[inline]
 pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let is_short = txn.memory.change_owed(no, -1).is_some_and(|count| count + 1 < STORED_FROM);
@@ -54,14 +53,14 @@ pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreEr
     Ok(())
 }
 
-/// Counts the small pushes that a terminal is owed, without the cached or stored count. May stop at `enough` pushes.
+/// Counts the small pushes that a terminal is owed from its rows and the young bundles. May stop at `enough`.
 fn count_rows(txn: &mut Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, StoreError> {
     let mut len = txn.some_young_owed(no, enough).len();
     if !txn.may_have_owed_rows(no)? {
         return Ok(len as u32);
     }
     let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
-    // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
+    // The rows of urgent broad pushes lie between the two prefixes. A second iterator would cost more.
     txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
         len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
         Ok(len < enough)

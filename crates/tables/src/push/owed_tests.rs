@@ -1,4 +1,4 @@
-//! Tests that reading a backlog does not pass over the rows of earlier ones.
+//! Tests that reading a backlog does not have to skip the tombstones of the terminal's earlier backlogs.
 
 use cluster_proto::{
     Audience, Outcome, PushId, PushKind, TerminalNo, TerminalSet,
@@ -19,7 +19,7 @@ const NO: TerminalNo = TerminalNo(1);
 const LAST: PushId = PushId(u64::MAX);
 const PAGE: usize = 64;
 
-/// Fills and reads a backlog five times, and returns how many tombstones each reading has passed.
+/// Fills and drains a backlog five times, and returns how many tombstones RocksDB skipped each time.
 fn tombstones_passed(len: usize, read: impl Fn(&Store, PushId) -> Vec<OwedRow>) -> [u64; 5] {
     let mut store = Store::new();
     store.register(1);

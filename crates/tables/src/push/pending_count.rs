@@ -15,7 +15,6 @@ use crate::{
     },
 };
 
-/// The backlog of an app's terminals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwedCount {
     /// The number of pushes that are pending for at least one released terminal.
@@ -27,11 +26,11 @@ pub struct OwedCount {
 /// A count in progress. Each page is read from a new snapshot.
 #[derive(Debug, Default)]
 pub struct PendingCount {
-    /// The totals so far.
     pub by_app: BTreeMap<AppId, OwedCount>,
     after: Option<Key>,
-    /// The counted bundles whose pushes expire at different times. Such a bundle's key in the expiry queue may move to
-    /// a later page, where it must not be counted again.
+    /// The bundles that were counted and whose pushes expire at different times. When the first push of such
+    /// a bundle expires, the bundle's key in the expiry queue moves to a later page, where it must not be
+    /// counted again.
     moving: BTreeSet<PushId>,
 }
 

@@ -1,17 +1,20 @@
 //! Settles a few terminals of a broad push through their owed rows, without reading the sets of their block.
 //!
-//! Reading the sets is most of the cost of settling, and terminals that reconnect after their edge died each
-//! acknowledge a few of all active pushes. In a sparse block, a terminal has an owed row exactly as long as it is
-//! pending. So if every terminal of a receipt has a row, it is enough to delete the rows and add the terminals to the
-//! stored set of their new state. The rows of one terminal are adjacent, so the rows for a whole command are *taken*
-//! (looked up and deleted) in one pass, before anything is settled.
+//! Reading the sets is most of the cost of settling. That matters after an edge has died, when each terminal
+//! that reconnects acknowledges a few of the many active pushes.
 //!
-//! Sets that are already in memory are cheaper still. So the path depends on the cache, which differs between members,
-//! while the resulting changes must be the same (I8). They are the same, because:
+//! In a sparse block, a terminal has an owed row exactly as long as it is pending. So if every terminal of a
+//! receipt has a row, it is enough to delete the rows and add the terminals to the stored set of their new
+//! state. The rows of one terminal are adjacent, so the rows for a whole command are *taken* (looked up and
+//! deleted) in one pass, before anything is settled.
+//!
+//! If the sets are already in memory, using them is cheaper still. So the choice of path depends on the
+//! cache, which differs between control nodes. Both paths must make the same changes (I8), and they do,
+//! because:
 //!
 //! - The rows of one receipt in one block are taken all or not at all, and a row that two receipts name is not taken.
 //! - A terminal whose row was taken is settled by the same command, and settling through the sets deletes that row too.
-//! - A missing row proves nothing. The sets are read in that case, and from then on they decide, whatever was taken.
+//! - A missing row proves nothing. The block's sets are then read, and decide for the rest of the command.
 //!
 //! A push with a plan always uses its sets, because its rows are stored under the ids of its waves. A block with [stale
 //! rows](stale_rows) always uses its sets too.
@@ -42,7 +45,8 @@ const BY_ROWS_MAX: u64 = stale_rows::AT_ONCE_MAX;
 /// receipts names about 100,000.
 const TAKEN_ROWS_MAX: usize = 256 * 1024;
 
-/// Identifies the terminals of one push and block that move to one state. Unique among a command's taken rows.
+/// Identifies a group of terminals: those of one push and block that move to one state. A command takes rows
+/// for each group at most once.
 type Settling = (PushId, u16, State);
 
 /// Records which owed rows were deleted in advance (*taken*) for the receipts of one command. The default has none.
@@ -65,13 +69,16 @@ impl PrefetchedRows {
         let mut pushes = Vec::with_capacity(receipts.len());
         let mut wanted = Wanted::default();
         for of_push in receipts.chunk_by(|one, other| one.push == other.push) {
-            // The rows of a large receipt may become stale, so another receipt must not have taken any of them.
+            // Take no rows if one of the push's receipts is large. That receipt may defer the deletion of its
+            // rows (see `stale_rows`), and the result must not depend on whether another receipt has taken
+            // some of them.
             if of_push.len() > 1 && of_push.iter().any(|receipt| receipt.terminals.len() > BY_ROWS_MAX) {
                 pushes.resize(pushes.len() + of_push.len(), None);
                 continue;
             }
             for receipt in of_push {
-                // If a push has several receipts, each must see the previous one's changes, so none reuses the row.
+                // With several receipts for one push, each must see the changes of the previous one, so each
+                // reads the `PushRow` itself.
                 pushes.push(wanted.add(txn, receipt)?.filter(|_| of_push.len() == 1));
             }
         }
@@ -95,19 +102,19 @@ impl PrefetchedRows {
     ) -> Result<bool, StoreError> {
         let ahead = if self.taken.is_empty() { None } else { self.taken.remove(&(push, block, state)) };
         let by_rows = match ahead {
-            // Another receipt may have settled one of them since. It then found the row missing, and read the sets.
+            // If the block's sets were read since, another receipt may have settled one of these terminals.
+            // Only the sets show that.
             Some(are_taken) => are_taken && !txn.has_read(push, block),
             None => is_cheaper(txn, push, block, terminals)? && take_now(txn, push, urgent, terminals)?,
         };
         #[cfg(test)]
-        tests::went(ahead, by_rows);
+        tests::record_path(ahead, by_rows);
         if by_rows {
             txn.settle_unread(push, block, terminals, state);
         }
         Ok(by_rows)
     }
 
-    /// Asserts that all terminals whose rows were taken have been settled.
     pub(crate) fn finish(self) {
         debug_assert!(self.taken.is_empty(), "terminals whose owed rows were deleted were not settled");
     }
@@ -142,7 +149,6 @@ fn take_now(
     Ok(true)
 }
 
-/// The rows to take for a command.
 #[derive(Default)]
 struct Wanted {
     rows: Vec<Row>,
@@ -155,7 +161,7 @@ impl Wanted {
         let &Receipt { push, outcome, ref terminals } = receipt;
         // A receipt from a single terminal is usually for a small push, which has no such rows.
         let Some(state) = outcome.state().filter(|_| terminals.len() > 1) else { return Ok(None) };
-        // The row of a push with a plan is not reused, because receipts for its other waves may change it first.
+        // Do not reuse the row of a push with a plan: receipts for its other waves may change it first.
         let Some(StoredPush::Row(row)) = txn.find_push(push)? else { return Ok(None) };
         let row = Some(row).filter(|row| row.release.is_none());
         if let Some(PushRow { audience: AudienceRow::Broad(_), options, .. }) = &row {
@@ -182,7 +188,7 @@ impl Wanted {
         for (row, is_there) in self.rows.iter().zip(txn.has_owed(&keys)?) {
             are_there[row.with as usize] &= is_there;
         }
-        // If a terminal is named for two states, the first applies. The sets of its block must decide that.
+        // If two receipts give one terminal different states, the first must win. Leave both to the sets.
         for twice in self.rows.windows(2).filter(|pair| pair[0].has_key_of(&pair[1])).flatten() {
             are_there[twice.with as usize] = false;
         }

@@ -22,7 +22,6 @@ const REGISTERED: u32 = 70;
 /// How many terminals acknowledge late in each of two blocks: one of registered and one of temporary numbers.
 const SLOW: u32 = 10;
 
-/// The path by which terminals of a block were settled.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Way {
     Sets,
@@ -36,8 +35,8 @@ thread_local! {
     static WAYS: RefCell<BTreeSet<Way>> = RefCell::default();
 }
 
-/// Called by apply to record the path that it took, which the tables must not show.
-pub(super) fn went(prefetched: Option<bool>, by_rows: bool) {
+/// Called by apply to record which path it took. The tables are the same for all paths.
+pub(super) fn record_path(prefetched: Option<bool>, by_rows: bool) {
     let way = match (prefetched, by_rows) {
         (None, false) => Way::Sets,
         (None, true) => Way::RowsNow,

@@ -1,6 +1,7 @@
 //! Builds and reads the record of who sent a push, and to whom.
 //!
-//! It is stored beside the message, which is written once, and not in the push's row, which every receipt rewrites.
+//! The record is stored beside the message, which is written once. The push's row would be a worse place,
+//! because every receipt rewrites it.
 
 use std::borrow::Cow;
 
@@ -24,14 +25,12 @@ use crate::{
     },
 };
 
-/// Where a push and its audience come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushSource {
     /// Who sent the push, and to whom. `None` for a terminal's message, and for a push that was accepted below level 8.
     pub provenance: Option<Provenance<'static>>,
     /// Whether a terminal or a bridge published the message.
     pub is_from_terminal: bool,
-    /// Whether the audience is evaluated at the release.
     pub has_late_audience: bool,
 }
 
@@ -57,7 +56,6 @@ impl Tables {
         })
     }
 
-    /// See [`PushSets::obeys_opt_outs`].
     pub(crate) fn obeys_opt_outs(&self, push: PushId) -> bool {
         self.ask_push(push, |view, push| push.obeys_opt_outs(view)).unwrap_or(false)
     }
@@ -76,8 +74,9 @@ impl PushSets {
         if self.row.options.urgent {
             return Ok(false);
         }
-        // The sender is checked first because it is cheaper to read. It does not suffice, because below level 8
-        // terminals' messages were stored as a back-end's.
+        // Check the kind of sender first, because it is cheaper to read. The provenance is needed too,
+        // because below level 8 terminals' messages were stored with `Sender::BackEnd`. Only a real
+        // back-end's push has a provenance.
         Ok(self.row.kind == PushKind::Identity
             || (sender(tables, self)? == Sender::BackEnd && self.provenance(tables)?.is_some()))
     }

@@ -1,6 +1,6 @@
-//! Records recalls in order, so that terminals can be told of them even if the push had settled, or their edge had no
-//! link. A recall's position is the number of its command. [`dismissals`], which apply to only some of a push's
-//! terminals, are read together with the recalls.
+//! Records recalls in order, so that terminals can be told of them even if the push had settled, or their
+//! edge had no link. A recall's position is the number of its command. [`dismissals`] are like recalls for
+//! only some of a push's terminals, and are read together with the recalls.
 
 use cluster_proto::{
     Feature, PushId, TerminalNo, TerminalSet,
@@ -21,7 +21,6 @@ use crate::{
     },
 };
 
-/// The most recalls in a page.
 const PAGE_LEN_MAX: usize = 256;
 /// A page ends once it names this many terminals.
 const PAGE_AUDIENCE_MAX: u64 = 16 * 1024;
@@ -68,8 +67,8 @@ impl Tables {
         })
     }
 
-    /// Returns the position at which the next page of recalls ends, and its recalls with the terminals to which
-    /// each push had been released. Returns `None` if no recall follows `after`.
+    /// Returns the next page of recalls after the position `after`: the position at which the page ends, and
+    /// each recall with the terminals to notify. Returns `None` if no recall follows.
     pub fn recalls_after(&self, after: u64) -> Option<(u64, Vec<(Recall, TerminalSet)>)> {
         let page = self.ask(|view| page_after(view, after));
         if page.is_empty() {
@@ -79,7 +78,7 @@ impl Tables {
             let (mut upto, mut recalls, mut audience_len) = (after, Vec::new(), 0);
             for (position, id) in page {
                 upto = position;
-                let push = PushSets::open_whole(tables, id)?;
+                let push = PushSets::open_by_own_id(tables, id)?;
                 for (wave, part) in recipients(tables, position, id)? {
                     audience_len += part.len();
                     let id = push.as_ref().map_or(Ok(id), |push| shown_as(tables, push, wave))?;
@@ -94,16 +93,18 @@ impl Tables {
     }
 }
 
-/// Returns the id by which terminals know a push that is dispatched under `wave`. That is normally the push's own id.
-/// But among pushes with one collapse key, terminals show the one with the highest id, so such a push uses its wave's
-/// id if it was released later than it was accepted. Only waves from level 9 on record that, so an upgrade changes no
-/// id.
+/// Returns the id by which terminals know a push that is dispatched under `wave`. That is normally the push's
+/// own id.
+///
+/// The exception is a push with a collapse key that was released later than it was accepted, which uses its
+/// wave's id. Among pushes with one collapse key, terminals show the one with the highest id, and that must
+/// be the one released last. Only waves from level 9 on record their release time, so an upgrade changes no
+/// existing id.
 fn shown_as(tables: &impl Read, push: &PushSets, wave: PushId) -> Result<PushId, StoreError> {
     let is_late = wave != push.id && push.keyed().is_some() && tables.get(&keys::wave_time(wave))?.is_some();
     Ok(if is_late { wave } else { push.id })
 }
 
-/// Returns the positions and pushes of the next recalls and dismissals.
 fn page_after(view: &View, after: u64) -> Result<Vec<(u64, PushId)>, StoreError> {
     let next = after.saturating_add(1);
     let recalls = Some((keys::recall(next, PushId(0)), keys::recalls()));
@@ -131,7 +132,7 @@ fn recipients(
         let dismissal = read::<DismissalRow>(tables, &keys::dismissal(position, id))?;
         return Ok(dismissal.map(|row| row.by_wave).unwrap_or_default());
     }
-    let Some(push) = PushSets::open_whole(tables, id)? else { return Ok(Vec::new()) };
+    let Some(push) = PushSets::open_by_own_id(tables, id)? else { return Ok(Vec::new()) };
     let parts = push.by_wave(tables, &push.audience(tables)?)?.into_iter();
     Ok(parts.filter(|(_, part)| !part.is_empty()).map(|(wave, part)| (wave, part.into())).collect())
 }
@@ -150,9 +151,9 @@ pub(super) fn record(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Deletes the oldest recalls, up to the first whose push is not purged yet. This saves looking for a recall of every
-/// purged push. A recalled push settles, so it delays the deletion of later recalls by about one retention time at
-/// most.
+/// Deletes the oldest recalls, and stops at the first whose push is not purged yet. This is cheaper than
+/// looking for a recall of every purged push. A recalled push soon settles and is purged after the retention
+/// time, so it delays the deletion of later recalls by about that long at most.
 pub(crate) fn forget_purged(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     dismissals::trim(txn, FORGET_DISMISSALS_MAX)?;
     for limit in FORGET_PAGES {
@@ -162,7 +163,7 @@ pub(crate) fn forget_purged(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         }
         for key in page {
             let push = keys::push_in(&key)?;
-            if PushSets::open_whole(txn, push)?.is_some() {
+            if PushSets::open_by_own_id(txn, push)?.is_some() {
                 return Ok(());
             }
             txn.delete(keys::recalled(push));

@@ -76,7 +76,8 @@ impl Recipients {
         if !changed.is_empty() {
             let mut waves = push.by_wave(tables, &changed)?;
             let unreleased = waves.iter().fold(changed, |rest, (_, wave)| rest - wave);
-            // What is still to be released will reach the current user.
+            // A terminal that is in no wave but still pending will get the push for its current user. For one
+            // that has settled without a wave, use the user at the time of acceptance.
             waves.push((push.id, &unreleased - push.pending_of(tables, &unreleased)?));
             for (id, wave) in waves {
                 for (no, former) in wave.iter().filter_map(|no| Some((no, history.former(no, id)?))) {

@@ -41,7 +41,7 @@ use crate::{
 /// The granularity of a pace: releases are not spread within one second.
 const STEP_MS: u64 = 1_000;
 
-/// The delay before a stage that has reached no terminal is checked again.
+/// If a stage has reached no terminal yet, its acknowledgement rate is checked again after this time.
 const NOBODY_REACHED_MS: u64 = 10_000;
 
 /// The estimated number of rows that are read to release a push that has waited for its user to get a terminal.
@@ -57,7 +57,7 @@ impl Tables {
     pub fn releases_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
         self.ask(|view| {
             let asks =
-                |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
+                |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| needs_reached_count(&sets))));
             due(view, app, now_ms, limit)?.into_iter().map(asks).collect()
         })
     }
@@ -78,8 +78,8 @@ impl Tables {
         })
     }
 
-    /// Returns whether expiring a push at `now_ms` would first run the last step of its release. That happens if the
-    /// push has a local time and a fallback, and both its release and its expiry are due.
+    /// Returns whether expiring a push at `now_ms` would first advance its release one last time. That
+    /// happens if the push has a local time and a fallback, and both its release and its expiry are due.
     pub fn expiry_releases(&self, push: PushId, now_ms: u64) -> bool {
         self.ask(|view| {
             let sets = if view.agreed.has_fallbacks { PushSets::open(view, push)? } else { None };
@@ -132,7 +132,7 @@ pub(crate) fn hold(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applie
         Ok(sets) => sets,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
-    hold_back(txn, &mut sets)?;
+    hold_if_waiting(txn, &mut sets)?;
     sets.close(txn)?;
     Ok(Applied::Done)
 }
@@ -147,7 +147,7 @@ pub(crate) fn resume(
         Ok(sets) => sets,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
-    go_on(txn, &mut sets, resolve)?;
+    resume_held(txn, &mut sets, resolve)?;
     sets.close(txn)?;
     Ok(Applied::Done)
 }
@@ -174,9 +174,9 @@ pub(super) fn due_at(due_ms: u64) -> ReleaseRow {
     ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 }
 }
 
-/// Releases a new push at once if it has waves only because of its translations, variants or frequency caps. This runs
-/// in the accepting command, so that the push keeps its order among a terminal's pushes. If the release needs several
-/// steps, it is left to the release queue.
+/// Releases a new push at once if it has waves only because of its translations, variants or frequency caps.
+/// This runs in the accepting command, so that the push keeps its order among a terminal's pushes. If the
+/// audience is too large to release in one log entry, the push stays in the release queue.
 pub(crate) fn release_if_immediate(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -190,8 +190,8 @@ pub(crate) fn release_if_immediate(
     }
     let by_user = ByUser::of(txn, &sets)?;
     if by_user.first_beyond_step(txn, &sets, 0)?.is_some() {
-        // An online-only push is dropped for offline terminals, which are thus in no wave. So the whole audience shares
-        // one fallback deadline.
+        // An online-only push was dropped for its offline terminals, so no wave will start a fallback
+        // deadline for them. Start one deadline for the entire audience instead.
         return if is_online_only { deadlines::start(txn, &sets, Slice::All) } else { Ok(()) };
     }
     let localized = localized::row(txn, &sets)?;
@@ -213,8 +213,8 @@ fn begins_ms(txn: &Txn<'_>, plan: &ReleasePlan) -> u64 {
     }
 }
 
-/// Adjusts schedules after the offset between log time and true time has changed. Processes `limit` releases from (due
-/// time, push) on, and returns where to continue.
+/// Adjusts schedules after the offset between log time and true time has changed. Processes up to `limit`
+/// entries of the release queue, starting at `(due_ms, push)`, and returns where to continue.
 pub(crate) fn follow_time(
     txn: &mut Txn<'_>,
     (due_ms, push): (u64, PushId),
@@ -230,13 +230,13 @@ pub(crate) fn follow_time(
     for (_, push) in found {
         let Some(mut sets) = PushSets::open(txn, push)? else { continue };
         if let Some((local, ttl_ms)) = local_time::of(txn, &sets)? {
-            local_time::follow_zones(txn, &mut sets, &local, ttl_ms)?;
+            local_time::move_expiry_to_last_zone(txn, &mut sets, &local, ttl_ms)?;
             if sets
                 .row
                 .release
                 .is_some_and(|it| it.phase == ReleasePhase::Waiting && it.due_ms > txn.now_ms())
             {
-                // The next step computes the times of the remaining zones again.
+                // Make the release due now. Advancing it recomputes the times of the remaining zones.
                 wait_until(txn, &mut sets, txn.now_ms());
             }
             sets.close(txn)?;
@@ -246,14 +246,15 @@ pub(crate) fn follow_time(
         let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
         let Some(release) = sets.row.release else { continue };
         let is_held = release.phase == ReleasePhase::Held;
-        // If both start times of a held push have passed, its time to live is already running and must not restart.
+        // If a held push's start has passed by both the old and the new offset, its time to live is already
+        // running and must not restart.
         let is_held_past_start = is_held && release.due_ms.max(due_ms) <= txn.now_ms();
         if has_begun(&sets) || release.due_ms == due_ms || is_held_past_start {
             continue;
         }
         schedule(txn, &mut sets, due_ms)?;
         if is_held {
-            hold_back(txn, &mut sets)?;
+            hold_if_waiting(txn, &mut sets)?;
         }
         sets.close(txn)?;
     }
@@ -269,7 +270,7 @@ fn has_begun(sets: &PushSets) -> bool {
 fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), StoreError> {
     let before_ms = sets.row.release.map_or(due_ms, |release| release.due_ms);
     if due_ms != before_ms {
-        sets.live_from(txn, before_ms, due_ms)?;
+        sets.shift_expiry(txn, before_ms, due_ms)?;
     }
     wait_until(txn, sets, due_ms);
     Ok(())
@@ -286,7 +287,6 @@ pub(super) fn due(
     due.iter().map(|key| keys::push_in(key)).collect()
 }
 
-/// Advances up to `limit` releases that are due at the entry's time.
 pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Result<Applied, StoreError> {
     for push in due(txn, None, txn.now_ms(), limit as usize)? {
         advance_if_due(txn, push, None, resolve)?;
@@ -294,8 +294,8 @@ pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Re
     Ok(Applied::Done)
 }
 
-/// Advances a release if it is due. `reached` is the number of terminals that could have received the push so far. If
-/// the next stage depends on that number and it is `None`, the release stays due.
+/// Advances a release if it is due. `reached` is the leader's count of the terminals that could have received
+/// the push so far. If the next stage depends on that count and it is `None`, the release stays due.
 pub(crate) fn advance_if_due(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -307,7 +307,7 @@ pub(crate) fn advance_if_due(
         |release: &ReleaseRow| release.phase == ReleasePhase::Waiting && release.due_ms <= txn.now_ms();
     let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
     match reached {
-        _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released), resolve)?,
+        _ if !needs_reached_count(&sets) => advance(txn, &mut sets, Some(release.released), resolve)?,
         // The acknowledgement rate is unknown until a released terminal connects.
         Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
         Some(reached) => advance(txn, &mut sets, Some(reached), resolve)?,
@@ -351,7 +351,7 @@ fn has_last_step(tables: &impl Read, sets: &PushSets) -> Result<bool, StoreError
 }
 
 /// Returns whether the push's next stage depends on how many terminals could have received it.
-fn asks_who_could(sets: &PushSets) -> bool {
+fn needs_reached_count(sets: &PushSets) -> bool {
     let Some((plan, release)) = sets.row.options.release.as_ref().zip(sets.row.release) else { return false };
     let Pace::StagesOfReached { stages, .. } = &plan.pace else { return false };
     let before = (release.next as usize).checked_sub(1).and_then(|before| stages.get(before));
@@ -359,7 +359,7 @@ fn asks_who_could(sets: &PushSets) -> bool {
 }
 
 /// Holds a waiting release until [`resume`].
-pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
+pub(super) fn hold_if_waiting(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
     if let Some(release) = sets.row.release
         && release.phase == ReleasePhase::Waiting
     {
@@ -373,7 +373,7 @@ pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), St
 }
 
 /// Continues a held release, regardless of its acknowledgement rate.
-fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(), StoreError> {
+fn resume_held(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(), StoreError> {
     match sets.row.release.map(|release| release.phase) {
         Some(ReleasePhase::Held | ReleasePhase::HeldLow(_)) => {
             let begins_ms = sets.row.options.release.as_ref().map_or(0, |plan| begins_ms(txn, plan));
@@ -403,8 +403,8 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, St
     Ok(waves)
 }
 
-/// Releases the next wave, and schedules the one after it. `of` is the number of terminals against which the
-/// acknowledgement rate is measured; `None` skips that check.
+/// Releases the next wave, and schedules the one after it. Before a stage is released, the acknowledgements
+/// so far are divided by `of` and compared with the previous stage's minimum. `None` skips that check.
 fn advance(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -419,8 +419,8 @@ fn advance(
     let local = localized.as_ref().and_then(|row| Some((row.local_time.as_ref()?, row.ttl_ms)));
     if let Some((local, ttl_ms)) = local {
         set_next(sets, 1);
-        local_time::outlast_zones(txn, sets, local, ttl_ms)?;
-        // Checked first, so that a late audience is evaluated as late as possible.
+        local_time::extend_expiry_to_last_zone(txn, sets, local, ttl_ms)?;
+        // Return before the filter is built, so that a late audience is evaluated as late as possible.
         if let Some(due_ms) = local_time::idle_until(txn, sets.row.app, local)? {
             wait_until(txn, sets, due_ms);
             return Ok(());
@@ -483,7 +483,7 @@ fn advance_by_stage(
     // wake.
     let mut native = WakeSet::Native.all(txn, sets.id)?;
     if !native.is_empty() {
-        native -= sets.whole(txn, State::Delivered)?;
+        native -= sets.all_in_state(txn, State::Delivered)?;
     }
     let acknowledged = sets.count(State::Delivered) + native.len();
     if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(acknowledged, stage, of)) {
@@ -522,7 +522,7 @@ fn advance_by_zone(
 ) -> Result<(), StoreError> {
     let Step { due, missed, next_ms } = schedule.step(txn, sets)?;
     if !missed.is_empty() {
-        // A late audience may not select these terminals, and then the fallback must not hand them over.
+        // Filter first: the fallback must not hand over terminals that a late audience no longer selects.
         let missed = writer.filter.pass(txn, sets, missed)?;
         deadlines::start_for_missed(txn, sets, &missed)?;
         sets.settle(txn, &missed, State::Expired)?;
@@ -589,7 +589,7 @@ fn advance_to(
     let Some(release) = sets.row.release else { return Ok(()) };
     let beyond = writer.by_user.first_beyond_step(txn, sets, release.next)?;
     if let Some((beyond, planned)) = beyond.zip(last).filter(|(beyond, planned)| beyond <= planned) {
-        // A shorter wave is followed sooner, which keeps about the same pace.
+        // The wave is cut short to limit the reads of users. Shorten the interval too, to keep the pace.
         interval_ms = interval_ms.saturating_mul((beyond - release.next).into())
             / (u64::from(planned - release.next) + 1);
         (last, is_last) = (Some(beyond - 1), false);
@@ -607,7 +607,8 @@ fn advance_to(
     Ok(())
 }
 
-/// Returns the last of the next `size` pending terminals from number `from` on, and whether no more follow.
+/// Takes the next `size` pending terminals from number `from` on. Returns the highest of them, and whether
+/// they are the last pending terminals.
 fn next_by_number(
     txn: &Txn<'_>,
     sets: &PushSets,
@@ -636,7 +637,8 @@ fn next_by_number(
     Ok((last, true))
 }
 
-/// Returns the last of the next `size` members of `set` from `from` on, and whether no more follow.
+/// Takes the next `size` members of `set` from `from` on. Returns the highest of them, and whether they are
+/// the last members.
 fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
     let below = set.range_cardinality(..from);
     let upto = (below + size).min(set.len());

@@ -2,10 +2,8 @@
 
 use cluster_proto::TerminalSet;
 
-/// A resolved audience.
 #[derive(Debug, Default)]
 pub(crate) struct Resolved {
-    /// All terminals of the audience.
     pub(crate) any: TerminalSet,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub(crate) marked: TerminalSet,

@@ -1,4 +1,5 @@
-//! The index of each app's scheduled pushes: those with a time, a pace or stages that are not fully released.
+//! The index of each app's scheduled pushes: those with a start time, a pace or stages that are not fully
+//! released.
 
 use cluster_proto::{
     Feature, PushId,
@@ -25,7 +26,6 @@ fn has_schedule(push: &PushRow) -> bool {
     push.options.release.as_ref().is_some_and(ReleasePlan::is_schedule)
 }
 
-/// Indexes a new push, if it is scheduled.
 pub(super) fn add(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
     if txn.has(Feature::ReleaseControl) && is_scheduled(push) {
         txn.insert(keys::scheduled(push.app, id), &());
@@ -48,7 +48,7 @@ pub(crate) fn begin_index(txn: &mut Txn<'_>) {
     }
 }
 
-/// Returns the id from which the index is complete, at level 8 or later.
+/// Returns the first push id that the index covers. The index exists only from level 8 on.
 pub(super) fn first_indexed(tables: &impl Read) -> Result<PushId, StoreError> {
     Ok(PushId(read(tables, &keys::first_scheduled())?.unwrap_or_default()))
 }

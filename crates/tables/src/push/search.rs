@@ -1,8 +1,9 @@
 //! Searches the broad pushes of a block for those that are pending for one terminal.
 //!
-//! The search skips the runs of pushes that the cache [`Runs`](crate::storage::cache::runs::Runs) rules out,
-//! and adds the runs that it reads to that cache. It holds the view's lock, so it gives up after a bounded amount of
-//! work, and the caller retries.
+//! A *run* is a series of consecutive owed rows of the block. The cache
+//! [`Runs`](crate::storage::cache::runs::Runs) knows how many pushes of a run are pending for each terminal.
+//! The search skips the runs in which none is, and adds the runs that it reads to the cache. It holds the
+//! view's lock, so it gives up after a bounded amount of work, and the caller retries.
 
 use cluster_proto::TerminalNo;
 
@@ -21,38 +22,37 @@ use crate::storage::{
 /// The number of rows in a run. It is small in debug builds, so that tests produce runs.
 const RUN_LEN: usize = if cfg!(debug_assertions) { 3 } else { 63 };
 
-/// Returns how many runs a [`Search`] may cache in attempt number `turn`, counted from 1. The limit grows, so that a
-/// search finishes even if its runs keep changing. It grows slowly, because apply may have to wait for an attempt at
-/// each step of another push.
-pub(super) fn patience(turn: usize) -> usize {
+/// Returns how many runs a [`Search`] may cache in attempt number `turn`, counted from 1. The limit grows, so
+/// that a search finishes even if its cached runs keep being invalidated. It grows slowly, because every
+/// commit may have to wait for an attempt.
+pub(super) fn run_budget(turn: usize) -> usize {
     turn.div_ceil(32)
 }
 
 /// A callback that receives a row's key, value and sets, and returns whether the search continues.
 type RowVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8], &BlockSets) -> Result<bool, StoreError>;
 
-/// A search through a block's owed rows for the pushes that are pending for one terminal.
 pub(super) struct Search<'a> {
     view: &'a View,
     no: TerminalNo,
     rows: OwedRows<'a>,
     /// How many more runs the search may cache before it gives up. The limit exists because apply waits for the search.
     /// A retry skips the cached runs, and so gets further.
-    patience: usize,
+    run_budget: usize,
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(view: &'a View, no: TerminalNo, patience: usize) -> Result<Self, StoreError> {
-        Ok(Self { view, no, rows: OwedRows::of_block(view, no.block())?, patience })
+    pub(super) fn new(view: &'a View, no: TerminalNo, run_budget: usize) -> Result<Self, StoreError> {
+        Ok(Self { view, no, rows: OwedRows::of_block(view, no.block())?, run_budget })
     }
 
     /// Returns whether the search has stopped at its limit of newly cached runs, so that its results may be incomplete.
     pub(super) fn has_given_up(&self) -> bool {
-        self.patience == 0
+        self.run_budget == 0
     }
 
-    /// Visits the terminal's pending pushes in `from..end`. The range must follow all earlier ranges, and lie within
-    /// one *lot*: the block's rows of one priority, either with or without a plan.
+    /// Visits the terminal's pending pushes in `from..end`. The range must follow those of all earlier calls.
+    /// All its rows must have the same priority, and be either all with a plan or all without.
     pub(super) fn visit(&mut self, from: Key, end: &Key, found: RowVisitor<'_>) -> Result<(), StoreError> {
         self.search(from, end, Some(found)).map(drop)
     }
@@ -103,11 +103,12 @@ impl<'a> Search<'a> {
             })?;
             all += count;
             let Some(next) = full_at.or(border).filter(|_| goes_on) else { break };
-            // Do not cache a run with pushes that were found for delivery, because their sets are about to change.
+            // Do not cache a run in which `visit` has found pushes. They are about to be delivered, which
+            // changes their sets.
             if (is_new || is_old) && (found.is_none() || count == 0) {
                 let run = Run::of(&read, next.clone());
                 view.runs.lock().insert(from, run);
-                self.patience -= 1;
+                self.run_budget -= 1;
             }
             from = next;
         }
@@ -115,14 +116,12 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The owed rows of one terminal or block.
 pub(super) enum OwedRows<'a> {
     Cached(CachedRows),
     /// The rows of a block, which a search visits in many short ranges.
     Stored(Steps<'a>),
-    /// The rows of a terminal. Each visit has its own iterator, which stays within the range and starts at the
-    /// remembered [first row](crate::storage::scan_start), so it does not pass over the tombstones of pushes that
-    /// settled earlier.
+    /// The rows of a terminal. Each visit opens an iterator for just its range, at the remembered [first
+    /// row](crate::storage::scan_start). That avoids the tombstones of pushes that settled earlier.
     Queued(&'a View),
 }
 
@@ -157,7 +156,6 @@ impl<'a> OwedRows<'a> {
         })
     }
 
-    /// Like [`Steps::visit`].
     pub(super) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
         match self {
             Self::Cached(rows) => rows.visit(from, end, visit),
@@ -167,7 +165,8 @@ impl<'a> OwedRows<'a> {
     }
 }
 
-/// Returns cached rows, or reads and caches them. The caller holds the view, so nothing newer is cached meanwhile.
+/// Returns the cached rows under the prefix `all`, or reads and caches them. The caller holds the view's
+/// lock, so no commit can make the rows outdated in between.
 fn cached(
     view: &View,
     all: &Key,

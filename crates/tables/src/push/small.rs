@@ -15,7 +15,7 @@ pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
 
 /// The properties of a small push from which the keys of its index rows are built.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Of<'a> {
+pub(crate) struct SmallIndex<'a> {
     pub(crate) push: PushId,
     pub(crate) urgent: bool,
     /// The push is in a young bundle, so it has no owed rows.
@@ -29,7 +29,7 @@ pub(crate) struct Of<'a> {
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     app: AppId,
-    Of { push, urgent, is_young, keyed, .. }: Of<'_>,
+    SmallIndex { push, urgent, is_young, keyed, .. }: SmallIndex<'_>,
     audience: &Resolved,
     value: OwedValue,
 ) -> Result<Vec<SmallTarget>, StoreError> {
@@ -54,7 +54,7 @@ pub(super) fn accept(
 /// Settles the named terminals, and returns those whose state changed.
 pub(super) fn settle(
     txn: &mut Txn<'_>,
-    Of { push, urgent, is_young, keyed, waves }: Of<'_>,
+    SmallIndex { push, urgent, is_young, keyed, waves }: SmallIndex<'_>,
     targets: &mut [SmallTarget],
     is_named: impl Fn(TerminalNo) -> bool,
     state: State,
@@ -78,7 +78,6 @@ pub(super) fn settle(
     Ok(gained)
 }
 
-/// Records `what` for those of `terminals` that are in the audience.
 pub(super) fn report(targets: &mut [SmallTarget], terminals: &RoaringBitmap, what: AppReceipt) -> Reported {
     let mut reported = Reported::default();
     for target in targets.iter_mut().filter(|target| terminals.contains(target.no)) {

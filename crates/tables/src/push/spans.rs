@@ -1,5 +1,6 @@
-//! Indexes the spans of push ids in which each app has stored a push, so that a scan for an app with few pushes skips
-//! most pushes of a busy one. A row for each push would cost too much, and a busy app does not need the index.
+//! Divides the push ids into *spans*, and indexes the spans in which each app has stored a push. A scan for
+//! an app with few pushes can then skip most pushes of a busy app. An index row for each push would cost too
+//! much.
 
 use cluster_proto::{AppId, Feature, PushId};
 
@@ -12,7 +13,6 @@ use crate::storage::{
 
 // Apply depends on these constants.
 
-/// The number of ids in a span.
 const SPAN_LEN: u64 = 1_024;
 /// Adding a row for an app deletes up to this many of its rows for spans whose pushes are all purged.
 const DELETED_PER_ADDED: usize = 4;
@@ -46,7 +46,7 @@ pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), Store
 
 fn add_row(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
     let span = span_of(id);
-    // Skip the lookup for the first id of a span: the row cannot exist yet, and the cache would not know that.
+    // For the first id of a span, the row cannot exist yet. Skip the lookup, which would miss the cache.
     if id != span && txn.get(&keys::span(app, span))?.is_some() {
         return Ok(());
     }

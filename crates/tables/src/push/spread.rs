@@ -3,12 +3,10 @@
 //! Wave `k` of `w` is due after `k / w` of the period, and ends at `(k + 1) / w` of the audience. Both values are
 //! computed from `k` and rounded once, so rounding errors do not add up.
 
-/// One wave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Wave {
     /// How many terminals of the audience lie in this wave and in those before it.
     pub(super) upto: u64,
-    /// The time until the next wave.
     pub(super) interval_ms: u64,
 }
 

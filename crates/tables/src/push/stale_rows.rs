@@ -20,8 +20,9 @@ use crate::{
     },
 };
 
-/// Up to this many rows are always deleted at once, outside the budget. Another control node may settle so few
-/// terminals through their rows, without reading the block, and must get the same result. Apply depends on this.
+/// Up to this many rows are always deleted at once, without charging the budget. For so few terminals,
+/// another control node may take the path in `prefetch`, which deletes the rows at once, and both nodes must
+/// get the same result. Apply depends on this.
 pub(super) const AT_ONCE_MAX: u64 = 32;
 
 /// The owed rows of one push in one block: the terminals, grouped by the push or wave id in their rows' keys.
@@ -69,12 +70,10 @@ fn delete(txn: &mut Txn<'_>, urgent: bool, rows: &Rows) {
     }
 }
 
-/// Returns whether any row of a push in this block is stale.
 pub(super) fn has_any(txn: &Txn<'_>, push: PushId, block: u16) -> Result<bool, StoreError> {
     Ok(txn.agreed.deferred.items > 0 && txn.show(&keys::stale_owed(push, block), |_| ())?.is_some())
 }
 
-/// Returns whether a terminal's row for a push is stale.
 pub(super) fn is_stale(
     tables: &impl Read,
     agreed: &Agreed,

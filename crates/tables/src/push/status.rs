@@ -19,20 +19,15 @@ use crate::{
     storage::{db::Snapshot, error::StoreError},
 };
 
-/// A push and its status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PushRecord {
-    /// The message that is delivered.
     pub message: Arc<Message>,
     /// When the push was accepted, in log time.
     pub accepted_at_ms: u64,
     /// When the push expires, in log time.
     pub expires_at_ms: u64,
-    /// The priority, collapse key and release plan.
     pub options: PushOptions,
-    /// The number of terminals in the audience.
     pub audience_len: u64,
-    /// Why the push was withdrawn, if it was.
     pub withdrawn: Option<Withdrawn>,
     /// The newest push that has replaced this one for any terminal.
     pub replaced_by: Option<PushId>,
@@ -40,20 +35,15 @@ pub struct PushRecord {
     pub settled_at_ms: Option<u64>,
     /// The progress of the release, or `None` if the push was released when it was accepted.
     pub release: Option<ReleaseRecord>,
-    /// The labels that the caller gave.
     pub labels: PushLabels,
-    /// The idempotency key that the caller gave.
     pub idempotency_key: Option<String>,
 }
 
-/// The progress of a push's release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReleaseRecord {
-    /// The current phase.
     pub phase: ReleasePhase,
     /// In the phase `Waiting`, when the release continues, in log time.
     pub due_ms: u64,
-    /// The number of terminals released so far.
     pub released: u64,
 }
 
@@ -72,7 +62,6 @@ impl Tables {
         })
     }
 
-    /// Returns whether a push exists and is urgent.
     pub fn is_urgent(&self, push: PushId) -> bool {
         self.ask_push(push, |_, push| Ok(push.row.options.urgent)).unwrap_or(false)
     }
@@ -82,7 +71,6 @@ impl Tables {
         self.ask_push(push, |_, push| Ok((push.row.app, push.id)))
     }
 
-    /// Returns the number of a push's terminals in each state.
     pub fn counts(&self, push: PushId) -> Option<Counts> {
         self.ask_push(push, |_, push| Ok(push.counts()))
     }
@@ -92,12 +80,10 @@ impl Tables {
         self.set_of(push, |tables, push| push.in_state(tables, state))
     }
 
-    /// Returns the terminals that reported `what` for a push.
     pub fn reported(&self, push: PushId, what: AppReceipt) -> Option<TerminalSet> {
         self.set_of(push, |tables, push| push.reported(tables, what))
     }
 
-    /// Returns the application receipts of one terminal for a push.
     pub fn reported_by(&self, push: PushId, no: TerminalNo) -> Vec<AppReceipt> {
         self.ask_push(push, |view, push| push.reported_by(view, no)).unwrap_or_default()
     }
@@ -107,7 +93,6 @@ impl Tables {
         self.ask_push(push, |view, push| push.state_of(view, no)).flatten()
     }
 
-    /// Returns the audience of a push.
     pub fn audience(&self, push: PushId) -> Option<TerminalSet> {
         self.set_of(push, |tables, push| push.audience(tables))
     }
@@ -122,7 +107,6 @@ impl Tables {
         self.ask_push(push, |view, push| push.is_marked(view, no)).unwrap_or_default()
     }
 
-    /// Returns whether the push is pending for the terminal.
     pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
     }
@@ -140,7 +124,7 @@ impl Tables {
 }
 
 pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> PushRecord {
-    // A push that has waves only for its translations reports no release.
+    // A push that has waves only because it is localized reports no release once its waves are out.
     let is_immediate = row.options.release == Some(ReleasePlan::IMMEDIATE);
     let release = row.release.filter(|release| !is_immediate || release.phase != ReleasePhase::Done);
     PushRecord {

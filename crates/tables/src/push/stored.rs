@@ -15,7 +15,6 @@ use crate::storage::{
 /// A callback that receives a push, and returns whether the scan continues.
 type Visit<'a> = &'a mut dyn FnMut(PushSets) -> Result<bool, StoreError>;
 
-/// Visits the pushes with these ids in ascending order.
 pub(crate) fn scan(
     tables: &impl Read,
     ids: RangeInclusive<PushId>,
@@ -69,7 +68,8 @@ pub(super) fn scan_back_for(
     Ok(())
 }
 
-/// A part of a scan for one app. It ends in the first span that the app is not known to have a push in.
+/// One uninterrupted range of a scan for one app. The run ends at the first push in a span in which it has
+/// not seen the app. The scan then asks the index for the app's next span.
 struct Run {
     app: AppId,
     span: PushId,

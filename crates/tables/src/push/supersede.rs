@@ -1,8 +1,9 @@
 //! Ends the fallbacks of older pushes for the terminals to which a newer push with their collapse key is released.
 //!
-//! Delivery states cannot show which terminals those are, because only a pending terminal becomes collapsed. A release
-//! searches a bounded part of the index of open deadlines. The rest of the search joins the queue of deadlines at the
-//! time of the release, so it finishes before any later deadline is processed.
+//! Delivery states cannot show which terminals those are: only a pending terminal becomes collapsed, but the
+//! fallback also hands over terminals for which the older push has expired. So each release searches the
+//! index of open deadlines for older pushes, up to a limit. The rest of the search is put into the queue of
+//! deadlines under the time of the release, so it finishes before any later deadline is processed.
 //!
 //! As for [`collapse`], *older* means released earlier from level 9, and accepted earlier below it.
 
@@ -32,8 +33,8 @@ const RELEASE_LIMIT: u64 = 16 * 1024;
 /// The index entry of a broad push counts as this many entries against a search's limit. Apply depends on this.
 const BROAD_COST: u64 = 512;
 
-/// Starts ending the fallbacks of older pushes with `newer`'s collapse key for `terminals`. Must be called when a push
-/// that waits for offline terminals is released to them, under the id `wave`.
+/// Starts ending the fallbacks of older pushes with `newer`'s collapse key, for `terminals`. Must be called
+/// when `newer` is released to them under the id `wave`, unless it is only for online terminals.
 pub(super) fn start(
     txn: &mut Txn<'_>,
     newer: &PushSets,
@@ -53,7 +54,8 @@ pub(super) fn start(
 /// A search for the pushes that one release supersedes.
 pub(crate) struct Search {
     released_ms: u64,
-    /// The id that orders the release among pushes: its wave's from level 9, and its push's below that level.
+    /// The id by which the release is compared with other pushes: the wave's id from level 9, and the push's
+    /// id below that level.
     newer: PushId,
     /// The index key at which the search continues.
     from: Key,
@@ -115,10 +117,10 @@ impl Search {
             let is_broad = entries.contains(BROAD.0);
             let mut replaced = if is_broad { terminals.clone() } else { entries };
             if txn.has(Feature::CollapseByRelease)
-                && let Some(sets) = PushSets::open_whole(txn, older)?
+                && let Some(sets) = PushSets::open_by_own_id(txn, older)?
             {
                 replaced -= self.released_later(txn, &sets, &replaced)?;
-                if collapse::may_be_held_instead(txn, &sets, is_urgent) {
+                if collapse::quiet_hours_may_delay_newer(txn, &sets, is_urgent) {
                     WakeSet::SupersededUnlessQuiet.add(txn, older, &replaced)?;
                     continue;
                 }
@@ -143,10 +145,11 @@ impl Search {
         let mut later = RoaringBitmap::new();
         let Some(release) = other.row.release else { return Ok(later) };
         if release.phase != ReleasePhase::Done {
-            // A terminal whose local time was missed has expired without a wave, and its deadline is running.
-            later = terminals - other.released(txn, terminals)? - other.whole(txn, State::Expired)?;
+            // Exclude expired terminals. Their local time was missed, so they get no wave, but their deadline
+            // is running.
+            later = terminals - other.released(txn, terminals)? - other.all_in_state(txn, State::Expired)?;
         }
-        // Only a search that was queued can have been overtaken.
+        // Later waves exist only if ids were assigned since this release, that is, for a queued search.
         if txn.push_id(txn.head.last_push) > self.newer {
             for (wave, part) in other.by_wave(txn, terminals)? {
                 if wave > self.newer {

@@ -1,5 +1,5 @@
-//! *Takes back* a push: stops it for some of its terminals, while it continues for the others. That happens when it
-//! expires in their time zone, or another device of their user meets its `enough` option.
+//! *Takes back* a push: stops it for some of its terminals, while it continues for the others. That happens
+//! when the push expires in their time zone, or when another device of their user meets its `enough` option.
 //!
 //! Apply does not know who has the push in flight. It therefore suspends the delivery to all of these terminals, as a
 //! collapse does for those in flight, and leaves them pending. The leader finds them in the tables, and settles them
@@ -25,9 +25,8 @@ pub struct TakenBack {
     pub wave: PushId,
     /// The final state for those of the terminals that never got the push.
     pub state: State,
-    /// The terminals.
     pub terminals: TerminalSet,
-    /// Those of them whose persistent session has recorded an unfinished delivery.
+    /// Those of `terminals` whose persistent session has recorded an unfinished delivery.
     pub handed_out: TerminalSet,
 }
 
@@ -37,7 +36,7 @@ impl Tables {
     pub fn next_taken_back(&self, after: PushId) -> Option<PushId> {
         self.ask(|view| {
             let all = keys::all_taken_back();
-            // Only a scan from the start of the prefix records its first row, so that later scans skip the tombstones.
+            // Only a scan from the prefix remembers its first row, so that later scans skip tombstones.
             let from = if after.0 == 0 { all.clone() } else { keys::prefix_end(&keys::taken_back_of(after)) };
             let mut next = None;
             view.scan(&from, keys::prefix_end(&all), &mut |key, _| {
@@ -92,8 +91,8 @@ impl PushSets {
         self.suspend(txn, released)
     }
 
-    /// Settles those of `terminals` for which `take_back` has stopped the push. Their current connections must not have
-    /// written it.
+    /// Settles those of `terminals` for which `take_back` has stopped the push. The caller must know that
+    /// their current connections have not written the push.
     pub(crate) fn settle_taken_back(
         &mut self,
         txn: &mut Txn<'_>,
@@ -104,8 +103,8 @@ impl PushSets {
         }
         for state in taken_sets::STATES {
             let taken = taken_sets::of(txn, self.id, state)? & terminals;
-            // `Dropped` promises that no earlier connection wrote the push either. Without a record of that, use
-            // `Sent`.
+            // `Dropped` promises that no earlier connection wrote the push either. For a push that was
+            // accepted below level 9, the tables cannot tell, so use `Sent`.
             let is_unknown = matches!(state, State::Dropped(_)) && !written::is_complete(txn, self.id)?;
             self.settle(txn, &taken, if is_unknown { State::Sent } else { state })?;
         }

@@ -25,12 +25,10 @@ use crate::{
 pub(super) type ByText = BTreeMap<Option<u8>, RoaringBitmap>;
 
 impl Tables {
-    /// Returns the languages of a push's translations.
     pub fn languages_of(&self, push: PushId) -> Vec<String> {
         self.ask_push(push, languages).unwrap_or_default()
     }
 
-    /// Returns a push's translations.
     pub fn translations(&self, push: PushId) -> Vec<Translation> {
         self.ask_push(push, |view, push| {
             let mut texts = Vec::new();
@@ -67,7 +65,6 @@ pub(crate) fn by_language(
     Ok(parts.into_iter().map(|(text, part)| (texts.language(text).map(str::to_owned), part)).collect())
 }
 
-/// The languages of a push's texts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Texts<'a> {
     /// The languages of the push's own translations, as opposed to those of its variants.
@@ -123,7 +120,7 @@ impl<'a> Texts<'a> {
         Ok(parts)
     }
 
-    /// Returns the text that suits a language best, within the variant that the push has given `no`.
+    /// Returns the index of the text that suits `language` best, within the variant of terminal `no`.
     pub(super) fn choose_by_language(
         self,
         tables: &impl Read,
@@ -164,8 +161,8 @@ impl<'a> Texts<'a> {
     }
 }
 
-/// Returns, for each of `languages`, the terminals that it suits best. That includes terminals for whose language it is
-/// a substitute.
+/// Returns, for each of `languages`, the terminals that should read it. That includes the terminals whose own
+/// language has no text, but has this one as its [substitute](substitutes).
 fn readers(
     tables: &impl Read,
     app: AppId,

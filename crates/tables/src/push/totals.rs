@@ -17,7 +17,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the sums over the purged pushes of a campaign.
     pub fn totals(&self, app: AppId, label: &PushLabel) -> Option<TotalsRow> {
         self.ask(|view| of(view, app, label, view.head.at_ms))
     }

@@ -22,7 +22,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the variants of a push, with their texts.
     pub fn variants(&self, push: PushId) -> Vec<Variant> {
         let all = self.ask_push(push, |view, push| {
             let mut index =
@@ -48,14 +47,13 @@ impl Tables {
     }
 }
 
-/// Returns the variants of a push. Most pushes have none.
 pub(crate) fn of(tables: &impl Read, push: &PushSets) -> Result<VariantsRow, StoreError> {
     let row = if push.row.release.is_some() { read(tables, &keys::variants(push.id))? } else { None };
     Ok(row.unwrap_or_default())
 }
 
-/// Assigns each terminal its user's variant, and returns the terminals in a holdout variant. `persons` pairs each
-/// terminal number with a user number.
+/// Assigns each terminal its user's variant, and returns the terminals in a holdout variant. `persons` pairs
+/// each terminal number with the number of its *person*: its user, or the terminal itself if it has no alias.
 pub(super) fn assign(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -79,7 +77,6 @@ pub(super) fn assign(
     Ok(held_out)
 }
 
-/// Returns those of `terminals` that are assigned the variant with the index `variant`.
 pub(super) fn among(
     tables: &impl Read,
     push: PushId,

@@ -1,9 +1,9 @@
 //! Keeps pushes for a user who has no terminal yet.
 //!
-//! Such a push has a late audience of one alias. If its release is due and the user has no terminal, it leaves the
-//! queue of releases but stays due. The command that gives the user a terminal finds the push in the user's list of
-//! waiting pushes, and releases it. Expiry, recall and hold do not update that list, so it may name pushes that have
-//! stopped waiting.
+//! Such a push has a late audience of one alias. If its release is due and the user has no terminal, the push
+//! is *parked*: it leaves the release queue, but its release stays due. The command that gives the user a
+//! terminal finds the push in the user's list of waiting pushes, and releases it. Expiry, recall and hold do
+//! not update that list, so it may name pushes that have stopped waiting.
 
 use cluster_proto::{
     AppId, Audience, Feature, PushId, Qos,
@@ -74,7 +74,6 @@ impl Place {
         Ok(Some(place))
     }
 
-    /// Returns the refusal if the user's list is full.
     pub(crate) fn refusal(&self) -> Option<Refusal> {
         (self.ahead.len() >= WAITING_PER_USER_MAX)
             .then_some(Refusal::TooManyWaiting(WAITING_PER_USER_MAX as u64))
@@ -93,7 +92,8 @@ impl Place {
     }
 }
 
-/// Returns whether a new push can replace a waiting one. It must then wait in its place, or the user would get neither.
+/// Returns whether a new push would replace a waiting one with the same collapse key. The new push must then
+/// wait too, or the user would get neither of them.
 pub(crate) fn is_replacement(txn: &Txn<'_>, push: &AcceptPush) -> Result<bool, StoreError> {
     let key = &push.options.collapse_key;
     if key.is_none() || push.options.release.is_some() || push.message.qos == Qos::AtMostOnce {
@@ -139,9 +139,9 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreErro
     Ok(())
 }
 
-/// Returns whether a push that waited for the user is still in the release queue, because its release did not fit into
-/// the entry that gave the user a terminal. A newer push must then wait too, so that it neither overtakes that push nor
-/// fails to replace it.
+/// Returns whether a push that waited for the user is back in the release queue. That happens if its release
+/// did not fit into the entry that gave the user a terminal. A newer push must then wait too, or it would
+/// overtake the older push and fail to replace it.
 fn has_unreleased(txn: &Txn<'_>, app: AppId, user: &str) -> Result<bool, StoreError> {
     for id in list(txn, app, user)?.into_iter().rev() {
         let release = PushSets::open(txn, id)?.filter(lacks_audience).and_then(|push| push.row.release);
@@ -158,7 +158,7 @@ fn awaited_user(tables: &impl Read, push: &PushSets) -> Result<Option<String>, S
     if lacks_audience(push) { listed_user(tables, push) } else { Ok(None) }
 }
 
-/// Returns the user whose list has this push.
+/// Returns the user whose list of waiting pushes contains this push.
 fn listed_user(tables: &impl Read, push: &PushSets) -> Result<Option<String>, StoreError> {
     if push.row.release.is_none() {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Stores a push's wake and fallback marks, and the terminals that its message may have reached outside MQTT.
+//! Stores the sets of terminals that a push has besides its delivery states, mostly for wakes and fallbacks.
 
 use cluster_proto::{
     AppId, PushId,
@@ -16,7 +16,7 @@ use crate::storage::{
     value::decode_set,
 };
 
-/// Names a set of terminals that is stored with a push, apart from its delivery states.
+/// The kind of such a set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WakeSet {
     /// The terminal's latest wake attempt may have carried the message. If the push service clearly refuses it, the
@@ -28,13 +28,12 @@ pub(crate) enum WakeSet {
     Marked(Mark),
     /// The inbox returned the push.
     Fetched,
-    /// This service accepted the terminal's wake.
     AcceptedBy(Service),
     /// A newer push with the same collapse key was released to the terminal before its fallback deadline.
     Superseded,
-    /// Like [`Self::Superseded`], but this push is urgent and the newer one is not, so quiet hours may hold that one.
+    /// Like [`Self::Superseded`], but this push is urgent and the newer one is not. It counts only if the
+    /// terminal is outside its quiet hours at the deadline, because quiet hours delay the newer push.
     SupersededUnlessQuiet,
-    /// The terminal was handed over to the fallback webhook.
     HandedOver,
     /// The terminal was the first device of its user to meet the push's option [enough](super::enough).
     First,
@@ -49,7 +48,8 @@ pub(crate) enum WakeSet {
     /// The users that the audience names by alias, and that were handed over without a terminal. This set holds their
     /// stand-in terminal numbers.
     HandedOverNames,
-    /// The terminal opened the push by this button. A push needs no wake row for this set.
+    /// The terminal opened the push with this button. This set exists even for a push without a
+    /// `WakePushRow`.
     Clicked(u8),
 }
 
@@ -94,7 +94,6 @@ impl WakeSet {
         Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
     }
 
-    /// Returns those of `terminals` that are in the set.
     pub(crate) fn among(
         self,
         tables: &impl Read,
@@ -150,7 +149,7 @@ pub(super) fn may_have_message(
     claimed_or_exposed(txn, push, terminals)
 }
 
-/// Like [`may_have_message`], outside a transaction.
+/// Like [`may_have_message`], but does not check first whether the push has a wake row.
 pub(crate) fn claimed_or_exposed(
     tables: &impl Read,
     push: PushId,

@@ -1,4 +1,5 @@
-//! Writes the waves of one step of a release, and tells the leader to dispatch them.
+//! Writes the waves of a release, and tells the leader to dispatch them. A *step* is one advance of the
+//! release, and writes a wave for each text that its terminals need.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ const STEPS_MAX: u64 = 4_096;
 /// steps.
 const WAVES_MAX: u64 = 4 * STEPS_MAX;
 
-/// Writes the waves of one release step, and holds the filters and options that they share.
+/// The filters and options that the waves of one step share.
 pub(super) struct WaveWriter<'a> {
     pub(super) filter: AudienceFilter,
     pub(super) by_user: ByUser,
@@ -62,7 +63,7 @@ impl WaveWriter<'_> {
         slice: Slice,
     ) -> Result<(), StoreError> {
         let mut pending = sets.pending_in(txn, slice)?;
-        // Below level 8, a small push that is resumed by the id of a wave sees only that wave's terminals.
+        // Below level 8, resuming a small push by the id of a wave releases only that wave's terminals.
         if matches!(sets.row.audience, AudienceRow::Small(_)) {
             pending = sets.in_part(txn, &pending)?;
         }
@@ -81,8 +82,9 @@ impl WaveWriter<'_> {
         self.write(txn, sets, wave, slice, pending)
     }
 
-    /// Like [`Self::release`], but starts at the terminal number `cursor`, and stops when the step may read no more
-    /// users. Returns whether the slice is finished. If it is not, stores the next cursor.
+    /// Like [`Self::release`], but starts at the terminal number `cursor`, and stops at the limit on reading
+    /// users (`ByUser::rows_per_step`). Returns whether the slice is finished. If it is not, stores the next
+    /// cursor.
     pub(super) fn release_step(
         &self,
         txn: &mut Txn<'_>,
@@ -107,8 +109,8 @@ impl WaveWriter<'_> {
         Ok(beyond.is_none())
     }
 
-    /// Releases a localized push to its whole audience at once. As for a push without a plan, its fallback deadline
-    /// starts and its best-effort subscribers receive it even if no terminal is pending.
+    /// Releases a localized push to its entire audience at once. Even if no terminal is pending, the fallback
+    /// deadline starts and best-effort subscribers get their copy, as they do for a push without a plan.
     pub(super) fn release_all(&self, txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
         let (pending, expires_at_ms) = (sets.pending_in(txn, Slice::All)?, sets.row.expires_at_ms);
         let pending = self.pass(txn, sets, pending)?;
@@ -147,7 +149,7 @@ impl WaveWriter<'_> {
     ) -> Result<Vec<Slice>, StoreError> {
         members::mark_released(txn, sets.id, &pending)?;
         let mut parts = self.texts().choose(txn, sets, pending)?;
-        if is_shown_next(sets) {
+        if needs_best_effort_copy(sets) {
             // Best-effort subscribers get the first wave, which must have the default text.
             parts.entry(None).or_default();
         }
@@ -171,7 +173,7 @@ impl WaveWriter<'_> {
         slice: Slice,
         pending: RoaringBitmap,
     ) -> Result<(), StoreError> {
-        let shown = is_shown_next(sets) && slice.text().is_none();
+        let shown = needs_best_effort_copy(sets) && slice.text().is_none();
         let Some(release) = &mut sets.row.release else { return Ok(()) };
         release.released += pending.len();
         let released = release.released;
@@ -212,8 +214,9 @@ impl WaveWriter<'_> {
     }
 }
 
-/// Returns whether a wave counts as released later than its push was accepted. Log time may stand still, so for a push
-/// with a collapse key that is also the case if another push has taken an id in between.
+/// Returns whether a wave counts as released later than its push was accepted. That is so if log time has
+/// advanced since. Log time may stand still, so a wave of a push with a collapse key is also late if another
+/// push has taken an id in between.
 fn is_late(txn: &Txn<'_>, sets: &PushSets, wave: PushId) -> Result<bool, StoreError> {
     if txn.now_ms() != sets.row.accepted_at_ms {
         return Ok(true);
@@ -226,7 +229,7 @@ fn is_late(txn: &Txn<'_>, sets: &PushSets, wave: PushId) -> Result<bool, StoreEr
     Ok(!is_own || txn.get(&keys::wave_time(previous))?.is_some())
 }
 
-/// Returns whether best-effort subscribers are still to get the push.
-fn is_shown_next(sets: &PushSets) -> bool {
+/// Returns whether best-effort subscribers have yet to get their copy of the push.
+fn needs_best_effort_copy(sets: &PushSets) -> bool {
     sets.row.shown && sets.row.release.is_some_and(|release| release.released == 0)
 }

@@ -1,8 +1,8 @@
 //! Looks up the waves in which a push with a plan was released. Each wave has a push id of its own.
 //!
-//! Paced waves are ordered by terminal number, so finding a terminal's wave takes one lookup. Stages are the hash
-//! slices that `sample:` uses, so the same terminals always come first. Waves by language or time zone
-//! store their [`members`].
+//! Paced waves are ranges of terminal numbers, so finding a terminal's wave takes one lookup. Stages use the
+//! same hash slices as the audience `sample:`, so the first stage always has the same terminals. Waves by
+//! language or time zone store their [`members`].
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,6 @@ pub(super) fn contains(tables: &impl Read, push: PushId, slice: Slice, no: u32) 
     }
 }
 
-/// Returns the terminals in `set` that belong to `slice`.
 pub(super) fn select(
     tables: &impl Read,
     push: PushId,
@@ -103,7 +102,6 @@ pub(super) fn select(
     })
 }
 
-/// Returns the terminals in `set` to which the push is released.
 pub(super) fn released(
     tables: &impl Read,
     push: PushId,
@@ -115,7 +113,7 @@ pub(super) fn released(
     Ok(group(tables, push, set)?.into_iter().map(|(_, part)| part).union())
 }
 
-/// Groups the released terminals of a set by their waves. No part is empty.
+/// Groups the released terminals of a set by their waves. No group is empty.
 pub(super) fn group(
     tables: &impl Read,
     push: PushId,
@@ -143,7 +141,6 @@ fn is_localized(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {
     Ok(tables.show(&keys::localized(push), |_| ())?.is_some())
 }
 
-/// Returns the wave with this id, if there is one.
 pub(super) fn find(tables: &impl Read, id: PushId) -> Result<Option<WaveRow>, StoreError> {
     read(tables, &keys::wave(id))
 }

@@ -58,7 +58,7 @@ pub(crate) fn expire(
     for (push, in_flight) in pushes {
         let Some(mut push) = PushSets::open(txn, *push)? else { continue };
         if !local_time::expire_waves(txn, &mut push)? {
-            let in_flight = local_time::possible_holders(txn, &push)? | &*in_flight.bitmap();
+            let in_flight = local_time::possibly_in_flight(txn, &push)? | &*in_flight.bitmap();
             release::finish_zones(txn, &mut push, resolve)?;
             super::deadlines::stop_names_if_held(txn, &push)?;
             push.withdraw(txn, Withdrawn::Expired, &in_flight)?;

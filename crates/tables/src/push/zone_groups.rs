@@ -10,7 +10,7 @@ use crate::{
     terminal::profile,
 };
 
-/// The index of the group of each zone that an app uses.
+/// Maps each time zone that an app uses to the index of its group in `LocalTime::groups`.
 pub(super) struct ZoneGroups {
     app: AppId,
     by_zone: BTreeMap<String, usize>,
@@ -41,7 +41,7 @@ impl ZoneGroups {
                 groups[index - wanted.start] |= part;
             }
         };
-        // Terminals without a zone are in no index, so finding them requires reading all zones.
+        // No index lists the terminals without a zone. To find them, read all zones and subtract.
         if terminals.len() <= SMALL_AUDIENCE_MAX as u64 || wanted.contains(&self.default) {
             for (zone, part) in profile::by_zone(tables, self.app, &terminals)? {
                 if let Some(index) = self.by_zone.get(&zone) {

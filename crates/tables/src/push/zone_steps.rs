@@ -1,9 +1,9 @@
-//! Decides to whom a push at a local time is released next.
+//! Decides to which terminals a push at a local time is released next. One such advance is a *step*.
 //!
-//! A *survey* finds all terminals that are in no wave yet and whose current zone's time has come, so a terminal that
-//! changes its zone is neither served twice nor missed. It reads the whole audience, and therefore runs only when a
-//! group of zones begins or ends, and once an hour. The other steps of a paced release read only enough blocks to fill
-//! their waves.
+//! A *survey* finds all terminals that are in no wave yet and in whose current zone the local time has come.
+//! So a terminal that changes its zone gets the push exactly once. A survey reads the entire audience, and
+//! therefore runs only when a group of zones begins or ends, and once an hour. The other steps of a paced
+//! release read only enough blocks to fill their waves.
 
 use cluster_proto::{
     State, TerminalNo,
@@ -23,14 +23,14 @@ const SECOND_MS: u64 = 1_000;
 /// Apply depends on this.
 const SURVEY_EVERY_MS: u64 = 3_600 * SECOND_MS;
 
-/// The rules of a release at a local time.
 pub(super) struct Schedule<'a> {
     pub(super) local: &'a LocalTime,
     pub(super) ttl_ms: u64,
     pub(super) pace: &'a Pace,
     /// A pace releases at least this many terminals at a time, which bounds the number of waves.
     pub(super) size_min: u64,
-    /// How many rows of users a wave may read. `None` if the push has neither variants nor frequency caps.
+    /// How many rows of the terminal-to-user index a wave may read. `None` if the push has neither variants
+    /// nor frequency caps.
     pub(super) rows_max: Option<usize>,
 }
 
@@ -45,7 +45,6 @@ pub(super) struct Step {
     pub(super) next_ms: Option<u64>,
 }
 
-/// The unreleased terminals that a step has found.
 struct Found {
     /// The terminals in each group of zones whose time has come.
     by_group: Vec<RoaringBitmap>,
@@ -58,7 +57,7 @@ impl Schedule<'_> {
     pub(super) fn step(&self, txn: &mut Txn<'_>, push: &PushSets) -> Result<Step, StoreError> {
         let zones = ZoneGroups::load(txn, push.row.app, self.local)?;
         let mut row = txn.read::<ZonePaceRow>(&keys::zone_pace(push.id))?.unwrap_or_default();
-        let Found { by_group, is_everybody } = match self.search_on(txn, push, &zones, &row)? {
+        let Found { by_group, is_everybody } = match self.find_next_waves(txn, push, &zones, &row)? {
             Some(found) => found,
             None => self.survey(txn, push, &zones, &mut row)?,
         };
@@ -81,7 +80,8 @@ impl Schedule<'_> {
                     due_ms: spread::next_due_ms(due_ms, interval_ms, txn.now_ms()),
                     block: terminals.max().map_or(0, |no| TerminalNo(no).block()),
                     passed: pace.passed + terminals.len(),
-                    // Terminals may have moved into these zones since the survey.
+                    // `waiting` was counted at the last survey, and more terminals may have moved into these
+                    // zones since.
                     waiting: pace.waiting.saturating_sub(size).max(surplus),
                 };
                 step.due.push((terminals, self.expires_at_ms(txn, group)));
@@ -104,7 +104,7 @@ impl Schedule<'_> {
 
     /// For each group that is due, reads blocks until it has found more terminals than the next wave needs. Returns
     /// `None` if the step needs `survey` instead.
-    fn search_on(
+    fn find_next_waves(
         &self,
         txn: &Txn<'_>,
         push: &PushSets,
@@ -142,15 +142,15 @@ impl Schedule<'_> {
         zones: &ZoneGroups,
         row: &mut ZonePaceRow,
     ) -> Result<Found, StoreError> {
-        let left = members::unreleased(txn, push.id, &push.whole(txn, State::Pending)?)?;
+        let left = members::unreleased(txn, push.id, &push.all_in_state(txn, State::Pending)?)?;
         let counted = match self.pace {
-            // This pace depends on the full size of each group.
+            // This pace needs the full size of each group, including the terminals that are already released.
             Pace::Over(_) => push.audience(txn)?,
             _ => left.clone(),
         };
         let mut by_group = zones.split(txn, counted, 0..count_begun(txn, self.local))?;
         row.surveyed_ms = txn.now_ms();
-        // This also forgets a group that a correction of the clock has moved into the future.
+        // If a correction of the clock has moved a group back into the future, this drops its progress.
         row.groups.resize(by_group.len(), GroupPace::default());
         for (pace, terminals) in row.groups.iter_mut().zip(&mut by_group) {
             let len = terminals.len();
@@ -201,7 +201,7 @@ fn shortened((size, interval_ms): (u64, u64), size_max: u64) -> (u64, u64) {
     }
 }
 
-/// Returns when the next step is due, if a step taken now would find no terminal due. Otherwise returns `None`.
+/// Returns when the push next has terminals to release, or `None` if it has some now or never will.
 pub(super) fn nobody_due_until(
     txn: &Txn<'_>,
     push: &PushSets,
@@ -211,7 +211,7 @@ pub(super) fn nobody_due_until(
         return local_time::idle_until(txn, push.row.app, local);
     }
     let row = txn.read::<ZonePaceRow>(&keys::zone_pace(push.id))?.unwrap_or_default();
-    let left = members::unreleased(txn, push.id, &push.whole(txn, State::Pending)?)?;
+    let left = members::unreleased(txn, push.id, &push.all_in_state(txn, State::Pending)?)?;
     let by_group =
         ZoneGroups::load(txn, push.row.app, local)?.split(txn, left, 0..count_begun(txn, local))?;
     let waiting = by_group.iter().enumerate().filter(|(_, terminals)| !terminals.is_empty());

@@ -27,11 +27,10 @@ use crate::{
     },
 };
 
-/// The first byte of a row.
 const ROW_VERSION: u8 = 1;
 
-/// The size in bytes at which a row is closed and the next one begun, and above which a set is split. So no row is much
-/// larger than twice this.
+/// A row is closed once it has this many bytes, and a set that is larger than this is split. So no row is
+/// much larger than twice this.
 const PART_LEN_MAX: usize = 256 * 1024;
 
 /// The number of blocks in each piece of a split set. Their containers take at most [`PART_LEN_MAX`] bytes.
@@ -71,7 +70,6 @@ impl Tables {
     }
 }
 
-/// Writes the deltas that were collected during the current entry.
 pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     let mut part: Option<Part> = None;
     let mut buffer = [0; FEW_BODY_LEN_MAX];
@@ -121,7 +119,6 @@ fn body_of_few<'a>(set: &TerminalSet, body: &'a mut [u8; FEW_BODY_LEN_MAX]) -> O
     Some(&body[..16 + 2 * usize::from(count)])
 }
 
-/// The row being written.
 struct Part {
     app: AppId,
     no: u32,
@@ -193,7 +190,6 @@ fn split(set: &RoaringBitmap) -> impl Iterator<Item = RoaringBitmap> + '_ {
     })
 }
 
-/// Returns the log time of a row.
 pub(super) fn time_of(key: &[u8], bytes: &[u8]) -> Result<u64, StoreError> {
     let time = bytes.strip_prefix(&[ROW_VERSION]).and_then(|rest| rest.first_chunk());
     time.map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| StoreError::damaged("receipts", key))
@@ -240,8 +236,8 @@ pub(super) fn count(tables: &impl Read, app: AppId) -> Result<ReceiptCount, Stor
     Ok(read(tables, &keys::receipt_count(app))?.unwrap_or_default())
 }
 
-/// Records that a push was purged, by raising the app's highest purged id. A coalesced stream reports that id to a
-/// reader that has missed the push's deltas.
+/// Records that a push was purged, by raising the app's highest purged id. A reader that has missed deltas is
+/// sent that id, which tells it that pushes up to there may be gone.
 pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), StoreError> {
     let count = count(txn, app)?;
     if push > count.purged {

@@ -53,7 +53,6 @@ impl Tables {
     }
 }
 
-/// See `Tables::receipts_begin`.
 fn begin(tables: &impl Read, app: AppId) -> Result<StreamCursor, StoreError> {
     let (index, part) = deltas::count(tables, app)?.begin;
     Ok(StreamCursor::deltas(app, index, part))
@@ -66,8 +65,8 @@ fn page(
     from: StreamCursor,
     limits: PageLimits,
 ) -> Result<ReceiptPage, StoreError> {
-    // Once the removal of the app has begun, the stream returns nothing, because the removal drops pending pushes
-    // regardless of whether they were written.
+    // Return nothing once the removal of the app has begun. The removal settles pending pushes as dropped
+    // even if they were written, so its receipts would be wrong.
     let removal = read::<AppRow>(tables, &keys::app(from.app()))?.and_then(|row| row.removal);
     if !matches!(removal, None | Some(Removal::Pending(PushId(0)))) {
         return Ok(ReceiptPage::empty(from));
@@ -108,7 +107,7 @@ fn of_deltas(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
         let (index, part) = keys::receipts_place_of(key).ok_or_else(damaged)?;
         let (at_ms, deltas) = deltas::decode(key, bytes)?;
         let place = StreamCursor::deltas(app, index, part);
-        // Only the row at the cursor can have been sent in part.
+        // Keep the `skip` of `from`: the reader may already have some terminals of the row at the cursor.
         let place = if page.rows.is_empty() && place.at == from.at { from } else { place };
         let next = StreamCursor::deltas(app, index, part + 1);
         page.rows.push(ReceiptRow { index, at_ms, is_coalesced: false, place, next, deltas });
@@ -126,7 +125,7 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
     let Head { index, at_ms, .. } = head(tables)?;
     let at = |push: PushId, block| StreamCursor::coalescing(app, then, upto, push, block);
     let row = |place: StreamCursor, next, deltas| {
-        // Only the row at the cursor can have been sent in part.
+        // Keep the `skip` of `from`: the reader may already have some terminals of the row at the cursor.
         let place = if place.at == from.at { from } else { place };
         ReceiptRow { index, at_ms, is_coalesced: true, place, next, deltas }
     };
@@ -141,7 +140,7 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
                 page.next = at(sets.id, block);
                 return Ok(page);
             }
-            let (deltas, more) = standing(tables, &sets, block)?;
+            let (deltas, more) = current_sets(tables, &sets, block)?;
             len += deltas.iter().map(|delta| 32 + delta.set.len()).sum::<usize>();
             let next = more.map_or(at(PushId(sets.id.0 + 1), 0), |block| at(sets.id, block));
             page.rows.push(row(at(sets.id, block), next, deltas));
@@ -191,8 +190,9 @@ fn next_pushes(
     Ok((pushes, next))
 }
 
-/// Returns a push's current sets in a range of blocks from `block` on, as deltas, and the next range's first block.
-fn standing(
+/// Returns a push's current sets as deltas, for up to `BLOCKS_PER_DELTA` blocks from `block` on. Also returns
+/// the block at which to continue, if more follow.
+fn current_sets(
     tables: &impl Read,
     sets: &PushSets,
     block: u32,

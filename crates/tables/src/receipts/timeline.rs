@@ -23,7 +23,6 @@ use crate::{
 const READ_LEN_MAX: usize = 16 * 1024 * 1024;
 const ROW_LEN_MORE: usize = 128;
 
-/// One page of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timeline {
     /// The log time, kind and number of terminals of each delta, oldest first.
@@ -40,15 +39,16 @@ pub struct Timeline {
 impl Tables {
     /// Returns a page of a push's timeline, from `from` or else from the push's acceptance. Does not delay commits.
     pub fn timeline(&self, push: PushId, from: Option<StreamCursor>) -> Option<Timeline> {
-        // Read before the snapshot is taken, so that it has every row below `end`. The next call reads later rows.
+        // Read the index before taking the snapshot, so that the snapshot has every row below `end`. The next
+        // call reads the later rows.
         let end = self.applied().index + 1;
         self.answered(self.scan_all(|tables| {
-            PushSets::open(tables, push)?.map(|sets| turn(tables, &sets, from, end)).transpose()
+            PushSets::open(tables, push)?.map(|sets| read_page(tables, &sets, from, end)).transpose()
         }))
     }
 }
 
-fn turn(
+fn read_page(
     tables: &impl Read,
     sets: &PushSets,
     from: Option<StreamCursor>,
@@ -58,7 +58,7 @@ fn turn(
     let counts = sets.counts();
     let kept = deltas::count(tables, sets.row.app)?;
     let has_missed = kept.begin != (0, 0) && (kept.rows == 0 || kept.first_at_ms > sets.row.accepted_at_ms);
-    let ((index, part), mut told) = match from {
+    let ((index, part), mut found) = match from {
         Some(from @ StreamCursor { at: At::Deltas { index, part }, .. }) => {
             ((index, part).max(kept.begin), from.skip())
         }
@@ -69,17 +69,18 @@ fn turn(
             ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
         }
     };
-    // Stop reading once all receipts are found. `sent` receipts are not counted, because a late acknowledgement lowers
-    // the push's count of sent terminals. They all precede the time at which the push settled.
+    // The scan stops once it has found as many receipts as the push's counts imply. `sent` receipts cannot be
+    // counted like that, because a late acknowledgement lowers the count of sent terminals. If there are any,
+    // the scan also continues up to the time at which the push settled, after which none can follow.
     let (marks, sent) = (count_marks(tables, sets.id)?, counts.of(State::Sent));
     let all =
         counts.audience - counts.of(State::Pending) - sent + counts.reported.iter().sum::<u64>() + marks;
-    let is_over = |told, at_ms| {
+    let is_over = |found, at_ms| {
         let is_past = sets.row.settled_at_ms.is_some_and(|settled_ms| at_ms > settled_ms);
         if has_missed {
             is_past && counts.reported == [0; 2] && marks == 0
         } else {
-            told >= all && (sent == 0 || is_past)
+            found >= all && (sent == 0 || is_past)
         }
     };
     let mut gained = Vec::new();
@@ -95,15 +96,15 @@ fn turn(
             let (at_ms, deltas) = deltas::decode_of(key, bytes, Some(sets.id))?;
             for delta in deltas.into_iter().filter(|delta| delta.kind.has_set()) {
                 if delta.kind != ReceiptKind::State(State::Sent) {
-                    told += delta.len;
+                    found += delta.len;
                 }
                 gained.push((at_ms, delta.kind, delta.len));
             }
-            Ok(!is_over(told, at_ms))
+            Ok(!is_over(found, at_ms))
         })?;
     }
     let (index, part) = stopped_at.unwrap_or((end, 0));
-    let next = StreamCursor::deltas(app, index, part).skipping(told);
+    let next = StreamCursor::deltas(app, index, part).skipping(found);
     Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
 }
 

@@ -29,10 +29,8 @@ const OLD_SECRET_MS: u64 = 24 * 3_600 * 1_000;
 /// The most old secrets in use, since each lengthens every post's signature. Beyond this, the oldest are dropped.
 const OLD_SECRETS_MAX: usize = 3;
 
-/// The webhook to which one of an app's streams is posted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookRecord {
-    /// The webhook's settings.
     pub webhook: Webhook,
     /// A number that changes whenever the webhook is set.
     pub generation: u64,
@@ -49,7 +47,6 @@ pub struct WebhookRecord {
 }
 
 impl Tables {
-    /// Returns an app's webhook for `feed`.
     pub fn webhook(&self, app: AppId, feed: Feed) -> Option<WebhookRecord> {
         self.ask(|view| {
             let row = read::<WebhookRow>(view, &keys::webhook(app, feed))?;
@@ -159,8 +156,8 @@ fn replace_secret(
     Ok(())
 }
 
-/// Deletes a webhook's old secrets if all of them have expired by `at_ms`. Deletes the row only if it exists, because
-/// any deletion changes the digest, and version 0.1.0 made no such deletion.
+/// Deletes a webhook's old secrets if all of them have expired by `at_ms`. Deleting even a missing row
+/// changes the digest, and version 0.1.0 made no such deletion. So the row is deleted only if it exists.
 pub(crate) fn forget_old_secrets(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -207,8 +204,8 @@ pub(crate) fn skip(
     }
     let key = keys::webhook_skipped(app, place.feed());
     let before = txn.read::<SkippedItems>(&key)?.unwrap_or_default();
-    // A new leader may skip the last skipped item again, which must not count twice. It cannot repeat earlier ones,
-    // because the cursor is stored with the count.
+    // A new leader may report the last skipped item again, and it must not count twice. Earlier items cannot
+    // be reported again, because the cursor advances in the same command as the count.
     if before.last != item {
         let last_at_ms = txn.now_ms();
         txn.put(key, &SkippedItems { count: before.count + 1, last_at_ms, last: item });

@@ -12,7 +12,7 @@ use crate::{
     push::{
         handed_out, owed_count,
         prefetch::PrefetchedRows,
-        sets::{PushSets, may_be_untrue, written},
+        sets::{PushSets, may_become_sent, written},
     },
     session::exchanges,
     storage::{error::StoreError, txn::Txn},
@@ -28,8 +28,8 @@ pub(crate) fn record(
         written::record(txn, receipt.push, &receipt.terminals)?;
     }
     txn.noted.reserve(items.len());
-    // The receipts of one push must keep their order. So once one is left for the slow path below, all later receipts
-    // up to its push id are too.
+    // The receipts of one push must keep their order. So once a receipt is left for the slow path below, so
+    // is every later receipt with the same or a lower push id.
     let mut left_upto = PushId(0);
     let mut left = Vec::new();
     for receipt in items {
@@ -61,13 +61,12 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// The fast path for a receipt from a few terminals, for a push that is pending for them, not withdrawn, and *young*
-/// (in a recent bundle without owed rows). Settles them directly in the bundle. Returns `false`, and changes nothing,
-/// for any other receipt.
+/// The fast path for a receipt from a few terminals: settles them directly in a young bundle. The push must
+/// be pending for all of them, and not withdrawn. Otherwise returns `false` and changes nothing.
 fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError> {
     let Some(state) = receipt.outcome.state() else { return Ok(false) };
     if !(1..=DIRECT_TARGETS_MAX as u64).contains(&receipt.terminals.len())
-        || may_be_untrue(txn, receipt.push, state)
+        || may_become_sent(txn, receipt.push, state)
     {
         return Ok(false);
     }
@@ -77,9 +76,9 @@ fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError
     Ok(true)
 }
 
-/// Applies a `NotWritten` receipt. It settles the terminals that must no longer get the push, because it is withdrawn,
-/// replaced by a collapse, or stopped for them alone. The others stay pending. Returns `false`, and changes nothing, if
-/// there is no terminal to settle.
+/// Applies a `NotWritten` receipt. Settles the terminals that must no longer get the push, because it is
+/// withdrawn, replaced or taken back. The others stay pending. Returns `false`, and changes nothing, if there
+/// is no terminal to settle.
 fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Result<bool, StoreError> {
     let terminals = &*receipt.terminals.bitmap();
     let replaced = push.collapsing(txn)? & terminals;

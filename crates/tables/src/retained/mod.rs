@@ -1,11 +1,12 @@
 //! Stores retained messages (MQTT section 3.3.1.3): the last message that was published with RETAIN on each topic.
 //!
-//! Retained messages have no delivery status. Each has up to five rows: its metadata, which scans read; the message; an
-//! index entry by id; and, if it expires, an entry in the expiry queue and in its index. Reads skip expired messages,
-//! but these count towards quotas until `ExpireRetained` removes them.
+//! Retained messages have no delivery status. Each has three rows: its metadata, which scans read; the
+//! message; and an index entry by id. One that expires is also in the expiry queue, and in that queue's index
+//! by app. Reads skip expired messages, but these count towards quotas until `ExpireRetained` removes them.
 //!
-//! A QoS 0 message that is delivered outside the log always counts as retained before any subscription was made. A
-//! concurrent subscriber may get it twice, which is better than a loss.
+//! If a QoS 0 message is relayed outside the log, its order relative to subscriptions is unknown. It then
+//! counts as retained before every subscription. A concurrent subscriber may get it twice, which is better
+//! than a loss.
 
 pub(super) mod pages;
 pub(super) mod replaced;
@@ -28,7 +29,8 @@ use super::{
 };
 use crate::{Applied, Queue, Refusal, timers};
 
-/// The subscribers that receive a message as a live publication at the moment when it is retained.
+/// Which subscribers get a message as a normal publication when it is retained. The others get it as a
+/// retained message when they subscribe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Live {
     /// The audience of the message's push, which is exactly the subscriptions made before this command.
@@ -44,7 +46,6 @@ impl Tables {
         self.ask(|view| by_id(view, id))
     }
 
-    /// Returns the number of an app's retained messages.
     pub fn retained_len(&self, app: AppId) -> u64 {
         self.ask(|view| Ok(quotas::retained_count(view, app)?.messages))
     }
@@ -121,7 +122,6 @@ pub(super) fn keep(
     Ok(Ok(()))
 }
 
-/// Removes up to `limit` expired messages.
 pub(super) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
     for key in timers::in_turns(txn, Queue::Retained, apps, limit as usize)? {
         let damaged = || StoreError::damaged("retained expiry key", &key);

@@ -19,13 +19,10 @@ use crate::{
     },
 };
 
-/// The most messages in one page.
 const PAGE_MESSAGES_MAX: usize = 256;
 
-/// The most topics that are examined for one page.
 const PAGE_VISITED_MAX: usize = 4_096;
 
-/// A page of retained messages.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RetainedPage {
     /// The messages in topic order, with their expiry in log time.
@@ -65,7 +62,6 @@ impl Tables {
     }
 }
 
-/// See `Tables::retained`.
 fn page(
     view: &View,
     app: AppId,
@@ -134,7 +130,6 @@ fn ranges(app: AppId, filter: &str) -> Vec<(Key, Key)> {
     }
 }
 
-/// A page under construction.
 #[derive(Debug, Default)]
 struct Pager {
     page: RetainedPage,

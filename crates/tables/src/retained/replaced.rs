@@ -28,8 +28,7 @@ impl Pin {
         keys::retained_pin(self.id, self.no, self.packet_id)
     }
 
-    /// Stores this delivery, so that its message is kept if it is replaced. Does nothing unless the
-    /// message is a retained one that is still stored.
+    /// Pins the message. Does nothing unless it is a retained message that is still stored.
     pub(crate) fn add(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         if !self.id.is_retained() || !txn.has(Feature::RetainedRedelivery) || txn.get(&self.key())?.is_some()
         {
@@ -57,9 +56,9 @@ impl Pin {
         delete(txn, self.id)
     }
 
-    /// Records that a connection resumes this QoS 1 delivery. If an earlier connection has resumed it already, the
-    /// delivery stops keeping its message: that connection did not report its end, so its terminal may have
-    /// acknowledged both the message and a newer one on the topic.
+    /// Records that a connection resumes this QoS 1 delivery. The second time, the pin is removed instead.
+    /// The connection that resumed it first has then ended without a report. Its terminal may have
+    /// acknowledged both this message and a newer one on the topic, and must not get the older value again.
     pub(crate) fn resume(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         match txn.read::<u32>(&self.key())? {
             Some(0) => txn.put(self.key(), &1u32),

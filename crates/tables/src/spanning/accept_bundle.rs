@@ -25,7 +25,7 @@ use crate::{
     push::{
         accept::{self, Call, Content},
         direct,
-        full::Awaited,
+        full::AckDelay,
         labels,
     },
     retained::{self, Live},
@@ -40,9 +40,9 @@ use crate::{
     wake,
 };
 
-/// Accepts the pushes of a bundle, and returns a result for each. The first `repeated` ones were decided before, and
-/// are skipped as duplicates. `follows_refused` gets the results so far, and returns whether the next push must be
-/// refused because its predecessor was.
+/// Accepts the pushes of a bundle, and returns a result for each. The first `repeated` pushes were accepted
+/// or refused by an earlier command, and are skipped as duplicates. `follows_refused` is called with the
+/// results so far. It returns whether the next push must be refused because its predecessor was.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
@@ -67,7 +67,7 @@ pub(super) fn accept(
     let mut results = Vec::with_capacity(pushes.len());
     results.resize(repeated, Applied::Duplicate);
     for (index, (push, message)) in pushes.iter().enumerate().skip(repeated) {
-        // Count each push as a command, because periodic tasks size their steps by this counter.
+        // Count each push as a command, because periodic tasks scale their work by this counter.
         txn.head.commands += u64::from(index > 0);
         let result = match follows_refused(txn, &results)? {
             true => Applied::Refused(Refusal::Stale),
@@ -79,8 +79,8 @@ pub(super) fn accept(
     Ok(results)
 }
 
-/// Looks up all idempotency keys at once. Returns for each push its key, or `None` if that is already stored. The list
-/// is empty if the bundle has only one push, or has a push without a key.
+/// Looks up all idempotency keys at once. Returns for each push its key if that is not stored yet, or else
+/// `None`. Returns an empty list if the bundle has only one push, or has a push without a key.
 fn new_keys(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Result<Vec<Option<Unstored>>, StoreError> {
     if pushes.len() < 2 || pushes.heads().any(|push| push.idempotency.is_none()) {
         return Ok(Vec::new());
@@ -92,7 +92,6 @@ fn new_keys(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Result<Vec<Option<Un
     txn.unstored(all)
 }
 
-/// What the pushes of one bundle share.
 struct Accepting<'a> {
     pushes: &'a Bundle<BundledPush>,
     /// For each push, the cached terminals of the id or alias that it names.
@@ -104,7 +103,7 @@ struct Accepting<'a> {
     token: Option<&'a str>,
     category: Option<&'a str>,
     options: &'a BundleOptions,
-    /// The options of an edge's messages.
+    /// The publish options of each message, if the bundle is from an edge.
     published: &'a [Option<PublishOptions>],
     /// The app of the previous push.
     app: Option<App>,
@@ -123,8 +122,9 @@ struct App {
 }
 
 impl App {
-    /// Checks the storage quota and counts the bytes of a push; `kept` is its size if it will be stored. Also stores
-    /// the `retained` message, if any, with its time to live. A refusal changes nothing.
+    /// Checks the storage quota, and counts the bytes of a push. `kept` is the push's size, or `None` if it
+    /// will not be stored. Also stores the `retained` message, if any, with its time to live. A refusal
+    /// changes nothing.
     #[inline]
     fn reserve(
         &mut self,
@@ -198,11 +198,11 @@ impl Accepting<'_> {
         let (origin, by_back_end) = (self.origin, self.origin.is_none() || idempotency.is_some());
         let is_new = matches!(self.new_keys.get(index), Some(Some(key)) if txn.is_still_absent(key));
         let Some(app) = self.app(txn, message.app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
-        if !is_new && let Some(answer) = accept_push::answered_before(txn, app.id, idempotency)? {
+        if !is_new && let Some(answer) = accept_push::earlier_result(txn, app.id, idempotency)? {
             return Ok(answer);
         }
         if let Some(exchange) = &exchange
-            && let Some(answer) = accept_push::taken_before(txn, origin, exchange)?
+            && let Some(answer) = accept_push::check_qos2(txn, origin, exchange)?
         {
             return Ok(answer);
         }
@@ -216,12 +216,12 @@ impl Accepting<'_> {
             Ok(audience) => audience,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };
-        let awaited = match app.waits_when_full && kind == PushKind::Topic && message.qos != Qos::AtMostOnce {
-            true => Awaited::find(txn, app.id, &audience)?,
-            false => Ok(Awaited::default()),
+        let delay = match app.waits_when_full && kind == PushKind::Topic && message.qos != Qos::AtMostOnce {
+            true => AckDelay::find(txn, app.id, &audience)?,
+            false => Ok(AckDelay::default()),
         };
-        let awaited = match awaited {
-            Ok(awaited) => awaited,
+        let delay = match delay {
+            Ok(delay) => delay,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };
         let (len, size) = (audience.len(), message.size() as u64);
@@ -251,8 +251,9 @@ impl Accepting<'_> {
             let call = Call { idempotency, by_back_end, filter, category, ..Call::default() };
             let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
             let id = new.head.id();
-            // A topic push that is not pending for its whole audience needs the full hint: the leader must check that a
-            // terminal with a state for the push gets no best-effort copy.
+            // `Effect::Direct` lists only the pending terminals. That is not enough for a topic push that was
+            // dropped for some of its audience, because the leader must keep those terminals from getting a
+            // best-effort copy.
             if is_acknowledged
                 && (1..=direct_targets_max(kind)).contains(&new.pending.len())
                 && (new.is_whole_audience || kind == PushKind::Identity)
@@ -264,7 +265,7 @@ impl Accepting<'_> {
             }
             id
         };
-        awaited.delay(txn, content.app, id, sender)?;
+        delay.record(txn, content.app, id, sender)?;
         if let Some(exchange) = &exchange {
             exchanges::accept(txn, exchange, &InboundRow { push: id, audience: len });
         }
@@ -308,7 +309,7 @@ impl Accepting<'_> {
         self.flush(txn)?;
         match (push.event_of.clone(), self.origin) {
             (Some(terminal), Some(origin)) => accept_push::accept_as_event(txn, origin, terminal, accept),
-            // Only an edge has terminals.
+            // An event of a terminal can only come from an edge.
             (Some(_), None) => Ok(Applied::Refused(Refusal::Stale)),
             (None, origin) => match self.token.map(SentBy::new) {
                 Some(sent_by) => {

@@ -20,7 +20,7 @@ use crate::{
     fallback::names,
     push::{
         accept::{self, Call},
-        full::Awaited,
+        full::AckDelay,
         labels,
         localized::Localized,
         provenance, release,
@@ -34,12 +34,10 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns whether a stored push of the app has this idempotency key.
     pub fn knows_key(&self, app: AppId, key: &str) -> bool {
         self.ask(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
     }
 
-    /// Returns whether any app has ever sent a template.
     pub fn has_templates(&self) -> bool {
         self.ask(|view| Ok(view.get(&keys::has_templates())?.is_some()))
     }
@@ -111,14 +109,15 @@ pub(crate) fn accept_with(
         || (!is_now_or_never && local_time.is_none() && waiting::is_replacement(txn, &push)?);
     let place = if may_wait { waiting::Place::find(txn, &mut push, &mut filter)? } else { None };
     if let Some(refusal) = place.as_ref().and_then(waiting::Place::refusal) {
-        return Ok(answered_before(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
+        return Ok(earlier_result(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
     }
     let ignores_opt_out = filter.ignores_opt_out;
     let is_per_user =
         fallback.is_some() && rules::of(txn, app)?.is_some_and(|rules| rules.is_fallback_per_user);
     let named = is_per_user.then(|| names::in_audience(&push.audience));
-    // Frequency caps are applied to waves, and only a localized push stores the members needed to do that in steps. A
-    // staged push with a category is localized too, because a cap may be set before one of its later stages.
+    // Frequency caps are applied when a wave is released. A large audience must then be split over several
+    // waves, which only a localized push can record. A staged push with a category is localized even without
+    // a cap, because one may be set before a later stage.
     let has_stages = push
         .options
         .release
@@ -141,8 +140,11 @@ pub(crate) fn accept_with(
         resolved: resolved.as_deref(),
         ..Call::default()
     };
-    let applied =
-        if is_now_or_never { accept_now(txn, push, call)? } else { accept_as(txn, None, push, call)? };
+    let applied = if is_now_or_never {
+        accept_online_only(txn, push, call)?
+    } else {
+        accept_as(txn, None, push, call)?
+    };
     let Applied::Accepted { push, repeated: false, .. } = applied else { return Ok(applied) };
     if is_template {
         txn.put(keys::has_templates(), &());
@@ -180,11 +182,11 @@ fn accept_as(
     let Some(app) = app::find(txn, message.app)? else {
         return Ok(Applied::Refused(Refusal::UnknownApp));
     };
-    if let Some(answer) = answered_before(txn, message.app, idempotency.as_ref())? {
+    if let Some(answer) = earlier_result(txn, message.app, idempotency.as_ref())? {
         return Ok(answer);
     }
     if let Some(exchange) = &exchange
-        && let Some(answer) = taken_before(txn, origin, exchange)?
+        && let Some(answer) = check_qos2(txn, origin, exchange)?
     {
         return Ok(answer);
     }
@@ -209,12 +211,12 @@ fn accept_as(
     };
     let (app_id, is_online_only) = (message.app, call.is_online_only || message.qos == Qos::AtMostOnce);
     let may_wait = message.kind == PushKind::Topic && !is_online_only && call.filter.late.is_none();
-    let awaited = match may_wait && when_full::waits(txn, app_id)? {
-        true => Awaited::find(txn, app_id, &audience)?,
-        false => Ok(Awaited::default()),
+    let delay = match may_wait && when_full::waits(txn, app_id)? {
+        true => AckDelay::find(txn, app_id, &audience)?,
+        false => Ok(AckDelay::default()),
     };
-    let awaited = match awaited {
-        Ok(awaited) => awaited,
+    let delay = match delay {
+        Ok(delay) => delay,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
     let len = audience.len();
@@ -233,7 +235,7 @@ fn accept_as(
     }
     let call = Call { idempotency: idempotency.as_ref(), by_back_end, is_online_only, ..call };
     let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
-    awaited.delay(txn, app_id, push, if by_back_end { Sender::BackEnd } else { Sender::Terminal })?;
+    delay.record(txn, app_id, push, if by_back_end { Sender::BackEnd } else { Sender::Terminal })?;
     if let Some(provenance) = &provenance {
         txn.add_provenance(push, provenance);
     }
@@ -244,7 +246,7 @@ fn accept_as(
 }
 
 /// Accepts a push and drops it for offline terminals. It stays pending for shares, which may find a member in time.
-fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<Applied, StoreError> {
+fn accept_online_only(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<Applied, StoreError> {
     let online = push.online.clone().unwrap_or_default();
     let answer = accept_as(txn, None, push, call)?;
     let Applied::Accepted { push, repeated: false, .. } = answer else { return Ok(answer) };
@@ -271,7 +273,7 @@ fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<App
     Ok(answer)
 }
 
-pub(super) fn answered_before(
+pub(super) fn earlier_result(
     txn: &Txn<'_>,
     app: AppId,
     idempotency: Option<&IdempotencyKey>,
@@ -286,9 +288,11 @@ pub(super) fn answered_before(
     }))
 }
 
-/// Returns the result for a QoS 2 PUBLISH that must not be accepted: a duplicate ([MQTT-4.3.3-10]), or one from a
-/// connection that has lost the session. The terminal resends the latter, and may already have sent its PUBREL.
-pub(super) fn taken_before(
+/// Returns the result for a QoS 2 PUBLISH that must not be accepted, or `None` for any other. A duplicate
+/// gets its first result again ([MQTT-4.3.3-10]). A PUBLISH from a connection that has lost its session is
+/// refused as stale. The terminal resends it on its new connection, and may already have finished that
+/// exchange, so it could not be recognised as a duplicate.
+pub(super) fn check_qos2(
     txn: &Txn<'_>,
     origin: Option<&Origin>,
     exchange: &Inbound,

@@ -53,8 +53,9 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));
     }
-    // A sign-in ends with its alias even if the app signs nobody out on a change of alias. Otherwise a former user's
-    // login could get the next user's session.
+    // If the old alias came from a sign-in, the terminal is signed out, even in an app where a change of
+    // alias normally signs nobody out. Otherwise the former user could log in and get the next user's
+    // session.
     let ends_sign_in = alias != row.attributes.alias
         && row.attributes.alias.is_some()
         && txn.read::<SignInRow>(&keys::sign_in(no))?.is_some();

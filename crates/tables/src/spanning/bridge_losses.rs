@@ -65,9 +65,9 @@ pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 fn loss(txn: &Txn<'_>, push: PushId, no: TerminalNo, state: State) -> Result<Option<Loss>, StoreError> {
     Ok(match state {
         State::Expired => Some(Loss::Expired),
-        // A bridge is handed messages before it dials the other broker, so they settle as sent when they expire or are
-        // dropped.
-        State::Sent => match PushSets::open_whole(txn, push)? {
+        // A bridge is handed messages even while it is not connected to the other broker. If they expire or
+        // are dropped then, they settle as sent, although they are lost.
+        State::Sent => match PushSets::open_by_own_id(txn, push)? {
             Some(push) if push.row.withdrawn == Some(Withdrawn::Expired) => Some(Loss::Expired),
             Some(push) if push.row.withdrawn.is_none() && push.row.replaced_by.is_none() => {
                 let is_unacknowledged = txn.has(Feature::ExactOutcomes)

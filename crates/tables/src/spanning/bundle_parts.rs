@@ -1,7 +1,8 @@
-//! Decides each message of an edge's bundle once, whether the bundle comes whole or in parts.
+//! Accepts or refuses each message of an edge's bundle exactly once, even if the leader has split the bundle
+//! over several log entries.
 //!
-//! The edge resends the whole bundle after a failover, and the next leader may divide it differently, or refuse other
-//! messages of it.
+//! After a failover, the edge resends the entire bundle. The next leader may split it differently, or refuse
+//! different messages of it.
 
 use cluster_proto::{
     command::{AcceptBundle, BundleOptions, BundlePart},
@@ -48,7 +49,7 @@ pub(crate) fn accept(
         refused.set(index.into(), Err(reason));
     }
 
-    // For each push, its index in the edge's whole bundle. Empty unless some push has a predecessor.
+    // The index of each of these pushes in the edge's bundle. Empty unless some push has a predecessor.
     let places: Vec<u8> = if part.predecessors.is_empty() { Vec::new() } else { indexes.clone().collect() };
     let mut earlier = refusals::Earlier::default();
     let follows_refused = |txn: &Txn<'_>, results: &[Applied]| -> Result<bool, StoreError> {
@@ -84,8 +85,9 @@ pub(crate) fn accept(
     } else if end > before.decided {
         txn.put(keys::bundle_progress(origin.edge), &BundleProgress { decided: end, refused });
     }
-    // An extra result tells the leader that some messages were decided before, even if it has refused all of those
-    // itself and so has no result for them.
+    // An extra `Duplicate` tells the leader that an earlier command has decided some of these messages. The
+    // other results would not show that if this leader has refused those messages itself, and so left them
+    // out.
     if part.from < before.decided {
         results.push(Applied::Duplicate);
     }

@@ -19,7 +19,8 @@ pub(crate) fn started(
     match txn.read::<EdgeRow>(&keys::edge(edge))? {
         Some(row) if row.incarnation == incarnation && !row.ended => return Ok(Applied::Done),
         Some(row) if row.incarnation >= incarnation => return Ok(Applied::IncarnationOver),
-        // The edge may still be running from the old cluster, and would bring its lanes and bindings along.
+        // This cluster is a successor, and has never seen this edge. The edge may still have lanes and
+        // bindings from the old cluster, so it must start a new incarnation.
         None if txn.agreed.origin.is_some() => {
             txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: true, seqs: [0; 3] });
             return Ok(Applied::IncarnationOver);

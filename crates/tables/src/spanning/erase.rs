@@ -24,13 +24,13 @@ use crate::{
 pub(crate) const TERMINALS_MAX: usize = 64;
 
 impl Tables {
-    /// Returns the terminals that have an alias.
     pub fn devices_of(&self, app: AppId, alias: &str) -> TerminalSet {
         self.ask(|view| Ok(aliased(view, app, &[alias.to_owned()])?.into_values().union())).into()
     }
 }
 
-/// Applies [`cluster_proto::user::UserChange::Erase`]. The result has a `next` if terminals are left.
+/// Applies [`cluster_proto::user::UserChange::Erase`]. The result has a `next` if the user has more terminals
+/// than this command could delete.
 pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied, StoreError> {
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
@@ -62,8 +62,8 @@ pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied
     Ok(Applied::Changed { changed, full: 0, next })
 }
 
-/// Extends a user's erasure to the terminals that the user has left and that have had no user since, so that the sweep
-/// also removes their events and the pushes to their ids.
+/// Extends a user's erasure to the user's former terminals that have had no other user since. The sweep then
+/// also removes the events of these terminals, and the pushes to their ids.
 fn cover_abandoned(txn: &mut Txn<'_>, app: AppId, alias: &str, covered: ErasedRow) -> Result<(), StoreError> {
     let user = aliases::number(txn, app, alias)?;
     for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {

@@ -16,7 +16,6 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns whether a topic has a retained message.
     pub fn retains(&self, app: AppId, topic: &str) -> bool {
         self.ask(|view| Ok(view.get(&keys::retained(app, topic))?.is_some()))
     }
@@ -30,7 +29,7 @@ pub(crate) fn import(
 ) -> Result<Applied, StoreError> {
     let mut new = Vec::new();
     for (id, _) in &all {
-        // Registering would end the session that the client has under a temporary number.
+        // Skip a client that has a session here. Registering would end a session under a temporary number.
         if imported::holder(txn, app, id)?.is_none() {
             new.push(NewTerminal { id: id.clone(), tags: None, alias: None });
         }

@@ -28,16 +28,14 @@ use crate::{
     wake::settings,
 };
 
-/// What an import changes for one device.
 struct Change {
-    /// The terminal's number, if it is registered.
     no: Option<TerminalNo>,
-    /// The device, without the parts that are not applied.
+    /// The device, without the fields that this import must leave unchanged.
     device: Device,
-    /// The device's address, even if that is not applied.
+    /// The device's address, even if it was removed from `device`.
     target: Option<Target>,
     /// The terminal that had this address before the command.
-    holder: Option<TerminalNo>,
+    address_owner: Option<TerminalNo>,
     outcome: Outcome,
     /// The record of this import for the device's id, or `None` if the stored one needs no change.
     row: Option<ImportedRow>,
@@ -92,7 +90,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
 
     let (mut counts, mut opt_outs) = (ImportCounts::default(), NewOptOuts::default());
     let (mut of_targets, mut assigned) = (Vec::new(), BTreeSet::new());
-    for Change { no, device, target, holder, outcome, row } in changes {
+    for Change { no, device, target, address_owner, outcome, row } in changes {
         match outcome {
             Outcome::Added => counts.added += 1,
             Outcome::Changed => counts.changed += 1,
@@ -106,7 +104,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
                 }
             }
         }
-        let is_taken = device.address.is_none() && holder.is_some() && holder != no;
+        let is_taken = device.address.is_none() && address_owner.is_some() && address_owner != no;
         counts.address_taken +=
             u64::from(is_taken && matches!(outcome, Outcome::Changed | Outcome::Unchanged));
         let (id, no) = (&device.terminal.id, if outcome.registers() { nos.next() } else { no });
@@ -125,7 +123,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
         of_targets.extend(target.filter(|_| !lists.is_empty()).map(|target| (target, lists.clone())));
         opt_outs.add(id, lists);
         if let Some((address, no)) = device.address.zip(no) {
-            let is_free = assigned.insert(keys::wake_target(app, &address.target)) && holder.is_none();
+            let is_free = assigned.insert(keys::wake_target(app, &address.target)) && address_owner.is_none();
             let row = wake_address::new_row(txn, address, authority.clone());
             if is_free && outcome == Outcome::Added {
                 wake_address::insert(txn, app, no, &row)?;
@@ -137,9 +135,9 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     }
     for (target, lists) in of_targets {
         if let Some(no) = txn.read(&keys::wake_target(app, &target))?
-            && let Some(holder) = txn.read::<TerminalRow>(&keys::terminal(no))?
+            && let Some(address_owner) = txn.read::<TerminalRow>(&keys::terminal(no))?
         {
-            opt_outs.add(&holder.id, lists);
+            opt_outs.add(&address_owner.id, lists);
         }
     }
     opt_outs.store(txn, app)?;
@@ -171,11 +169,12 @@ fn compare(
     let is_updated =
         no.is_some() && last.as_ref().is_some_and(|row| row.has_library) || uses_library(txn, no, is_native)?;
     // After an update that adds a Carillon library, the device may have registered the address under another id.
-    let holder =
+    let address_owner =
         target.as_ref().map(|target| txn.read(&keys::wake_target(app, target))).transpose()?.flatten();
-    let has_library = is_updated || (holder != no && uses_library(txn, holder, is_native)?);
+    let has_library = is_updated || (address_owner != no && uses_library(txn, address_owner, is_native)?);
     let address_hash = address.as_ref().map(hash_address);
-    // A deleted terminal starts afresh if it has a new address.
+    // The previous import is ignored if its terminal was deleted and is to be added again: because the device
+    // has a new address, or because of `restores_deleted`.
     let before = last.filter(|old| {
         no.is_some()
             || has_library
@@ -186,7 +185,8 @@ fn compare(
         && stored.as_ref().is_some_and(|AddressRow { address, authority, .. }| {
             address.is_native() && hash_address(address) == old.address && validity.covers(authority)
         });
-    // If the file omits a part, keep that part's old hash. Otherwise it would look new in the next file that has it.
+    // If the file omits the user, attributes or address, keep the old hash. Otherwise that field would look
+    // changed in the next file that has it.
     let has_attributes = terminal.tags.is_some() || !profile.is_empty() || record.is_some();
     let row = ImportedRow {
         user: terminal.alias.as_ref().map_or(old.user, hash),
@@ -196,13 +196,16 @@ fn compare(
         declined_categories: declined_categories.clone(),
         has_library: is_updated,
     };
-    let is_stale = match (stored, holder) {
-        // The terminal still has the address, but it is void, or for another SDK.
-        (Some(stored), _) if holder == no => {
+    let is_stale = match (stored, address_owner) {
+        // The terminal still has the address. Import it again if its details differ or a revocation has
+        // voided it.
+        (Some(stored), _) if address_owner == no => {
             Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
         }
-        // Another terminal has taken the address. It may be imported again if it has become void there.
-        (None, Some(holder)) => address_of(txn, holder)?.is_some_and(|it| !validity.covers(&it.authority)),
+        // Another terminal has taken the address. Import it again only if a revocation has voided it there.
+        (None, Some(address_owner)) => {
+            address_of(txn, address_owner)?.is_some_and(|it| !validity.covers(&it.authority))
+        }
         _ => false,
     };
     let is_same = row == old && (before.is_some() || *is_unreachable);
@@ -231,11 +234,11 @@ fn compare(
     }
     device.is_opted_out &= !old.is_opted_out;
     device.declined_categories.retain(|category| !old.declined_categories.contains(category));
-    Ok(Change { no, device, target, holder, outcome, row: (!is_same).then_some(row) })
+    Ok(Change { no, device, target, address_owner, outcome, row: (!is_same).then_some(row) })
 }
 
-/// Returns whether a terminal uses a Carillon library: it has an inbox or, if the imported address `is_native`, an
-/// address that is not native and must not be replaced.
+/// Returns whether a terminal uses a Carillon library. It does if it has an inbox. If the imported address
+/// `is_native`, a stored address that is not native counts too, because the import must not replace it.
 fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Result<bool, StoreError> {
     let Some(no) = no else { return Ok(false) };
     Ok(txn.get(&keys::inbox(no))?.is_some()

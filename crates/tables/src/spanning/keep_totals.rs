@@ -1,4 +1,5 @@
-//! Adds the counts of a purged push to the totals of its campaign. A new campaign removes expired totals.
+//! Adds the counts of a purged push to the totals of its campaign. Expired totals are removed whenever totals
+//! for another campaign are created.
 
 use cluster_proto::{
     AppId, Feature, PushId,
@@ -21,7 +22,8 @@ use crate::{
 
 /// The most campaigns of an app whose totals are kept. A further one displaces the oldest.
 const CAMPAIGNS_MAX: u64 = 100_000;
-/// A new campaign removes the totals of up to this many others, if they have expired or the app has too many.
+/// Creating totals for a campaign removes those of up to this many others, if they have expired or the app
+/// has too many.
 const REMOVED_MAX: usize = 2;
 
 /// Adds the counts of a push that is being purged to its campaign's totals. Must be called before any set of the push
@@ -31,7 +33,7 @@ pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId, labels: &[PushLabel
     if !txn.has(Feature::Totals) || !app::exists(txn, app)? || retention_ms(txn, app)? == 0 {
         return Ok(());
     }
-    let Some(push) = PushSets::open_whole(txn, id)? else { return Ok(()) };
+    let Some(push) = PushSets::open_by_own_id(txn, id)? else { return Ok(()) };
     let mut totals = match of(txn, app, label, txn.now_ms())? {
         Some(totals) => totals,
         None => make_room(txn, app, label).map(|()| TotalsRow::default())?,

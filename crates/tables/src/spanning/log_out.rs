@@ -38,7 +38,8 @@ pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<
         }
     }
     sign_out::cut_off_pushes(txn, app, &[no], false)?;
-    // The deferred work of `cut_off_pushes` ends no QoS 2 exchanges, so settle the pushes that have one here.
+    // `cut_off_pushes` may have deferred these pushes, and deferred work does not end their QoS 2 exchanges.
+    // So settle them and end the exchanges now.
     let mut taken = Vec::new();
     for id in begun {
         let Some(mut push) = PushSets::open(txn, id)? else { continue };

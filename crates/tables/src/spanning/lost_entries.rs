@@ -15,12 +15,12 @@ use crate::{
 const SKIPPED_MIN: u64 = 1 << 32;
 /// A clock that reads less than this, a day in 2020, has not been set.
 const PLAUSIBLE_FROM_MS: u64 = 1_600_000_000_000;
-/// [`Era::next`] advances by one second if the clock is behind, so a counter and the clock may differ by this much
-/// without either being ahead.
+/// [`Era::next`] advances by one second even if the clock is behind. So a counter counts as ahead of the
+/// clock, or behind it, only if they differ by more than this.
 const ERA_STEP_US: u64 = 1_000_000;
 const APPS_SKIPPED_MIN: u32 = 1 << 16;
-/// Terminal numbers are too scarce to be derived from the clock, so the unused ones are divided by this number, and
-/// that many are skipped.
+/// Terminal numbers are too scarce to be derived from the clock. Instead, 1/`TERMINALS_SKIPPED_OF` of the
+/// unused numbers are skipped.
 const TERMINALS_SKIPPED_OF: u32 = 32;
 
 /// The period whose entries may be lost, in milliseconds since 1970.
@@ -28,12 +28,12 @@ const TERMINALS_SKIPPED_OF: u32 = 32;
 pub struct LostPeriod {
     /// The time of the last entry that was kept.
     pub from_ms: u64,
-    /// What the clock reads now.
     pub wall_ms: u64,
 }
 
-/// Called before each entry. In the first one after `cluster accept-loss`, advances the counters, holds fallbacks,
-/// restarts their deadlines, and records the gap for the readers of events and receipts.
+/// Called before each entry, but acts only in the first one after `cluster accept-loss`. It advances the
+/// counters, holds fallbacks, restarts their deadlines, and records the gap for the readers of events and
+/// receipts.
 pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<(), StoreError> {
     let era = Era::of(position.term);
     if era <= Era::of(txn.head.term) || !txn.has(Feature::Restoration) {
@@ -67,8 +67,9 @@ pub(super) fn skip_numbers(head: &mut Head, lost: LostPeriod) {
 /// Returns a new value for `counter` that no lost entry can have reached: the microseconds since 1970, plus a multiple
 /// of [`SKIPPED_MIN`] if the clock cannot be trusted.
 ///
-/// No cluster counts once per microsecond, so neither the old cluster nor an earlier successor has reached that value,
-/// provided that none began ahead of the clock. The value stays below 2⁵³, so that every JSON parser reads it exactly.
+/// No counter advances as fast as once per microsecond. So neither the old cluster nor an earlier successor
+/// has reached that value, unless its counter started ahead of the clock. The value stays below 2⁵³, so that
+/// every JSON parser reads it exactly.
 pub(super) fn beyond(counter: u64, LostPeriod { from_ms, wall_ms }: LostPeriod) -> u64 {
     let wall_us = wall_ms * 1_000;
     let is_clock_plausible = wall_ms >= PLAUSIBLE_FROM_MS.max(from_ms);
@@ -81,8 +82,9 @@ pub(super) fn beyond(counter: u64, LostPeriod { from_ms, wall_ms }: LostPeriod) 
 
 /// Like [`beyond`], for the 32-bit numbers by which tokens and credentials name their app.
 ///
-/// App numbers jump to the seconds since 1970, which a burst of new apps can outrun, so at least `APPS_SKIPPED_MIN` are
-/// always skipped. Adding only whole multiples of that to the clock keeps two successors of the same data apart.
+/// App numbers jump to the seconds since 1970. A burst of new apps can outrun that, so at least
+/// `APPS_SKIPPED_MIN` numbers are always skipped. Only whole multiples of that are added to the clock. Two
+/// successors of the same data that start at different times thus still get different numbers.
 fn beyond_app(last_app: u32, wall_ms: u64) -> u32 {
     let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
     let shortfall = last_app.saturating_add(APPS_SKIPPED_MIN).saturating_sub(wall_s);
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_successor_of_one_backup_begins_beyond_all_that_the_first_can_have_numbered() {
+    fn a_second_restore_of_a_backup_skips_all_ids_that_the_first_can_have_assigned() {
         let backup = Head { last_push: 70, oldest_push: 3, last_app: 2, ..Head::default() };
         let (first, second) = (skipped(backup.clone(), NOW_MS), skipped(backup, NOW_MS + 60_000));
         assert_eq!(second.last_push - first.last_push, 60_000_000);
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_left_out_also_where_the_clock_says_1970() {
+    fn numbers_are_skipped_even_if_the_clock_says_1970() {
         let head = skipped(Head { last_push: 70, oldest_push: 71, last_app: 2, ..Head::default() }, 0);
         assert_eq!((head.last_push, head.oldest_push), (2 * SKIPPED_MIN, 2 * SKIPPED_MIN + 1));
         assert_eq!((head.last_app, head.last_registered), (2 * APPS_SKIPPED_MIN, 1 << 26));

@@ -67,7 +67,8 @@ fn merge_tags(
     Ok(Ok(()))
 }
 
-/// Returns the attributes that a registration starts from, without those of a user whom it replaces.
+/// Returns the attributes to which a registration is applied. If it changes the terminal's user, the previous
+/// user's attributes are left out.
 fn inherited(
     txn: &Txn<'_>,
     app: AppId,
@@ -113,8 +114,8 @@ pub(crate) fn update(
     Ok(Applied::Changed { changed, full, next: None })
 }
 
-/// Stores the profile changes that terminals have reported. These have no quiet hours, so the limit on distinct quiet
-/// hours is not checked.
+/// Stores the profile changes that terminals have reported. A terminal cannot report quiet hours, so the
+/// app's limit on distinct quiet hours is not checked.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     app: AppId,

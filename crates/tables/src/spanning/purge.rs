@@ -35,8 +35,8 @@ const DUE_SOON_MS: u64 = 10_000;
 const POSTPONED_MS: u64 = 3_600_000;
 /// The queue of settled pushes is read in pages of only this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
-/// The number of per-push rows in a bundle, such as idempotency keys and labels, that count as one item of a step.
-/// Apply depends on this.
+/// Removing this many per-push rows of a bundle, such as idempotency keys and labels, counts as one of
+/// [`Step::items`]. Apply depends on this.
 const ROWS_PER_ITEM: usize = 16;
 
 /// Purges about `limit` of the pushes from `sender` that settled before `settled_before_ms`, oldest first. Those in one
@@ -72,7 +72,7 @@ fn remove_due(
         keys_left = if page.len() < PAGE_LEN { 0 } else { keys_left - page.len() };
         for key in page {
             let push = keys::push_in(&key)?;
-            let is_postponed = sender == Sender::BackEnd && hand_overs::needs(txn, push)?;
+            let is_postponed = sender == Sender::BackEnd && hand_overs::blocks_purge(txn, push)?;
             if !is_postponed && !step.remove(txn, push, settled_before_ms)? {
                 return Ok(());
             }
@@ -99,8 +99,8 @@ fn remove_due(
 #[derive(Debug, Default)]
 pub(super) struct Step {
     pushes: usize,
-    /// The work that counts towards [`PURGED_PER_STEP_MAX`]: one item per push, or for a bundle a number based on its
-    /// rows.
+    /// The work that counts towards [`PURGED_PER_STEP_MAX`]: one item for a push with its own rows, and at
+    /// least one for a bundle (see [`ROWS_PER_ITEM`]).
     items: usize,
     /// The rows that the step has changed, apart from the few that every push has.
     rows: u64,
@@ -108,7 +108,7 @@ pub(super) struct Step {
 
 impl Step {
     /// Removes a settled push or, if it is in a bundle, all pushes there that settled before `settled_before_ms`.
-    /// Returns `false` if that must wait for the next step.
+    /// Returns `false`, and leaves the push, if this command has no room for that.
     pub(super) fn remove(
         &mut self,
         txn: &mut Txn<'_>,
@@ -148,9 +148,9 @@ impl Step {
 
     /// Removes from a bundle the pushes that settled before `settled_before_ms`, or just the push `only`.
     ///
-    /// The remaining messages get rows of their own, so that one offline terminal does not keep the whole bundle's
-    /// messages stored. That is put off if another push is due soon, so that a bundle whose pushes settle one by one is
-    /// not copied for each.
+    /// The remaining messages get rows of their own, so that one offline terminal does not keep all the
+    /// bundle's messages stored. That is postponed if another of its pushes is due for purging soon, to avoid
+    /// copying messages that are about to be deleted.
     fn remove_from(
         &mut self,
         txn: &mut Txn<'_>,
@@ -195,7 +195,7 @@ impl Step {
         let may_have_labels = txn.agreed.has_labels && bundle.row().sender == Sender::BackEnd;
         let with_rows = due.iter().filter(|(_, slot)| may_have_labels || has_rows(slot)).count();
         self.items += (with_rows + index_rows).div_ceil(ROWS_PER_ITEM).max(1);
-        // The slots that stay are written again.
+        // The bundle's row is rewritten with the pushes that stay.
         self.rows += kept.len() as u64;
 
         let soon_ms = settled_before_ms.saturating_add(DUE_SOON_MS);
@@ -233,7 +233,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     }
     count_removed(txn, row.app, id, row.size)?;
     if push.keyed().is_some() {
-        // The leader may not have finished the search for pushes to replace, and no terminal is left that needs it.
+        // Cancel the leader's search for older pushes to replace, in case it is unfinished.
         txn.delete(keys::collapse(id));
     }
     let sender = sets::sender_of_row(txn, id)?;
@@ -251,8 +251,8 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     Ok(rows)
 }
 
-/// Removes a push's idempotency key and labels, and adds it to its campaign's totals, for which its sets must still
-/// exist. Returns how many labels it had.
+/// Removes a push's idempotency key and labels, and adds the push to its campaign's totals. Must be called
+/// before the push's sets are deleted. Returns how many labels it had.
 fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<usize, StoreError> {
     if let Some(key) = key {
         txn.delete(keys::idempotency(app, key));

@@ -32,7 +32,7 @@ use crate::{
     terminal::connected,
 };
 
-/// What the operator asked of a restore or recovery, and what the command found.
+/// The operator's options for a restore or recovery, and what the command found out about the old cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// The new cluster is a rehearsal: its outbound traffic stays paused, and it never fences the old cluster.
@@ -53,16 +53,13 @@ pub struct Plan {
     pub new_key: Option<SigningKey>,
 }
 
-/// The starting state of the successor cluster.
 #[derive(Clone, Debug)]
 pub struct Recovery {
     /// The position at which the successor's log begins.
     pub position: EntryPosition,
     /// The wall-clock time of the recovery, in milliseconds since the epoch.
     wall_ms: u64,
-    /// The settings to use if the tables have none.
     settings: ClusterSettings,
-    /// The action to record in the audit log.
     act: Act,
     old: OldCluster,
     plan: Plan,
@@ -130,7 +127,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
     separate_keys(txn, &new.plan, before.as_ref().is_some_and(Restoration::is_rehearsal))?;
     if new.plan.is_rehearsal {
-        // With production's account and certificate, a rehearsal could pose as production.
+        // With production's ACME account and certificate, a rehearsal could pose as production.
         txn.delete(keys::acme());
     }
     audit::record(txn, new.act.clone())?;
@@ -140,8 +137,8 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     // Drains and lost edges concern the nodes of the old cluster.
     txn.delete(keys::lost_edges());
     txn.delete(keys::orders());
-    // Record the old edges as missing, except on the old voters, which are replaced, and in a rehearsal, which must not
-    // get production's edges.
+    // Record the old edges as missing, because they are expected to connect. The old voters are not expected,
+    // because they are replaced. A rehearsal expects no edges, because it must not get those of production.
     let is_expected =
         |edge: &NodeId| !new.plan.is_rehearsal && new.old.voters.iter().all(|(id, _)| id != edge);
     for edge in linked.into_iter().filter(is_expected) {
@@ -153,12 +150,13 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     Ok(held)
 }
 
-/// Changes the signing keys so that nothing that a rehearsal signs is valid in production: neither in the cluster whose
-/// backup the rehearsal uses, nor in one that is restored from the rehearsal's backup.
+/// Changes the signing keys so that nothing that a rehearsal signs is valid in production. Production means
+/// both the cluster whose backup the rehearsal uses, and any cluster that is restored from a backup of the
+/// rehearsal.
 fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<(), StoreError> {
     let Some(key) = &plan.new_key else { return Ok(()) };
     if plan.is_rehearsal {
-        // Otherwise an administrator of the rehearsal would get production's keys with a backup.
+        // Otherwise an administrator of the rehearsal could obtain production's keys by taking a backup.
         signing::erase_secrets(txn)?;
         signing::install_key(txn, &key.clone().for_rehearsal())?;
     } else if was_rehearsal {
@@ -170,8 +168,9 @@ fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<
     Ok(())
 }
 
-/// Holds the unfinished fallbacks, if there are any. Older program versions would post them anyway, so this raises the
-/// cluster to level 9 at once. Holds nothing if the operator keeps a lower level or wants overdue pushes sent.
+/// Holds the unfinished fallbacks, if there are any. Older program versions would ignore the hold, so this
+/// raises the cluster to level 9 at once. Holds nothing if the operator keeps a lower level or wants overdue
+/// pushes sent.
 fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
     let stays_below = new.plan.holds_level && !txn.has(Feature::FallbackControl);
     if new.plan.sends_overdue || stays_below || !held::is_needed(txn)? {
@@ -183,9 +182,9 @@ fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
     steps::run(txn).map(drop)
 }
 
-/// Records that every push so far may have been written to the connected terminals, because their edges will never
-/// report. Must run before their sessions end, which settles pushes, and after the deferred work of sessions that ended
-/// earlier.
+/// Records that every push so far may have been written to the connected terminals, because their edges will
+/// never report what they wrote. Must run after all deferred work, and before these terminals' sessions end,
+/// because that settles pushes.
 fn record_lost_connections(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if !txn.has(Feature::ExactOutcomes) {
         return Ok(());
@@ -204,7 +203,7 @@ fn record_lost_connections(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
     let before = txn.agreed.id.unwrap_or(ClusterId::UNNAMED);
     let first_free = new.wall_ms.max(before.0 + 1);
-    // With an origin of its own, a rehearsal is foreign to the old cluster and to every other copy of it.
+    // A rehearsal gets a new origin, so that the old cluster and its other successors treat it as unrelated.
     let (origin, id) = match new.plan.is_rehearsal {
         true => (ClusterId(first_free), ClusterId(first_free + 1)),
         false => (txn.agreed.origin.unwrap_or(before), ClusterId(first_free)),
@@ -217,10 +216,10 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
     Ok(())
 }
 
-/// Treats all edges as lost, and returns those that were linked. A successor refuses the first incarnation with which
-/// an edge connects.
+/// Treats all edges as lost, and returns those that were linked. Deletes their rows, so that
+/// `edge_lives::started` makes each edge begin a new incarnation when it connects.
 fn end_edges(txn: &mut Txn<'_>) -> Result<Vec<NodeId>, StoreError> {
-    // Deferred work may name an edge whose id the successor uses again.
+    // Finish deferred work first, because it may name an edge whose id the successor uses again.
     steps::run(txn)?;
     record_lost_connections(txn)?;
     let mut linked = Vec::new();

@@ -10,8 +10,8 @@ use crate::{
     storage::{error::StoreError, txn::Txn},
 };
 
-/// Has the leader relay a message, which uses up a push id as a push without audience does. Only a retained message is
-/// stored. If a quota refuses that, the message is still relayed in order.
+/// Tells the leader to relay a message. The message uses up a push id, which orders it among the pushes. It
+/// is stored only if it has the RETAIN flag. If a quota refuses to store it, it is still relayed.
 pub(crate) fn relay(
     txn: &mut Txn<'_>,
     publisher: TerminalId,
@@ -25,7 +25,8 @@ pub(crate) fn relay(
     let is_refused =
         message.retain && (is_over_rate || retained::keep(txn, &message, ttl_ms, Live::Relay, 0)?.is_err());
     if is_refused && txn.has(Feature::LoggedRefusals) {
-        // A later subscriber must not get the value that this message has replaced (MQTT 3.1.1, [MQTT-3.3.1-7]).
+        // Remove the topic's old retained message, so that a later subscriber does not get an outdated value
+        // (MQTT 3.1.1, [MQTT-3.3.1-7]).
         let removal = Message { payload: Default::default(), ..message.clone() };
         _ = retained::keep(txn, &removal, None, Live::Relay, 0)?;
     }

@@ -5,8 +5,8 @@
 //!  Pending ──► Terminals ──► Pushes ──► Numbers ──► Rest ──► gone, and its name is free
 //! ```
 //!
-//! Pushes are settled first, once for all their terminals, instead of once per batch of removed terminals. Temporary
-//! numbers are freed after the pushes are removed, when no push can name them.
+//! Pushes are settled before terminals are removed, so that each push is changed once, and not once per batch
+//! of terminals. Temporary numbers are freed after the pushes are removed, when no push can name them.
 
 use cluster_proto::{
     AppId, DropReason, Feature, Level, PushId, State, TerminalNo,
@@ -43,7 +43,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied,
     txn.budget.grant(txn.agreed.step_rows);
     let next = match removal {
         Removal::Pending(after) => settle_pushes(txn, app, after, limit)?,
-        // A terminal has several rows of its own, and may be owed thousands of pushes.
+        // Use a lower limit: a terminal has several rows of its own and may be owed thousands of pushes.
         Removal::Terminals => {
             remove_terminals(txn, app, limit.div_ceil(8).min(txn.budget.items(ROWS_PER_TERMINAL)))?
         }
@@ -80,21 +80,22 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
     }
     registry::remove(txn, app, &registered)?;
     ending::end_in_silence(txn, &temporary)?;
-    // Remove each unregistered client's id; its number waits to be freed. A client whose session is only partly removed
-    // is retried in the next step.
+    // Remove the id of each unregistered client. Its temporary number is freed later, in `Removal::Numbers`.
+    // A client whose session is only partly removed is retried in the next step.
     for (id, no) in ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered()) {
         match txn.get(&keys::session(no))? {
             Some(_) => is_last = false,
             None => txn.delete(id),
         }
     }
-    // A partly removed session has no id if its client was registered meanwhile, so check the deferred work too.
+    // Wait for deferred session removals too. The scan of ids misses such a session if its client has been
+    // registered under a new number since.
     is_last &= txn.get(&keys::work_queue(QueueId::Endings(app)))?.is_none();
     Ok(if is_last { Removal::Pushes(PushId(0)) } else { Removal::Terminals })
 }
 
-/// The app's pushes in one scan of all apps' pushes, each with the time at which it settled; and the last push that was
-/// scanned, or `None` if no more follow.
+/// The result of one bounded scan. First, the app's pushes, each with the time at which it settled. Second,
+/// the last push of any app that was scanned, or `None` if no more follow.
 type Next = (Vec<(PushId, Option<u64>)>, Option<PushId>);
 
 fn next_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
@@ -153,7 +154,8 @@ fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
     Ok(Removal::Pushes(last))
 }
 
-/// Frees the temporary numbers of the app's clients and shares, among the next `limit` waiting numbers.
+/// Examines the next `limit` temporary numbers that wait to be freed, and frees those of the app's clients
+/// and shares.
 fn return_numbers(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -211,7 +213,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
 
 fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
     txn.memory.filter_costs.forget(app);
-    // Each block deletes the rows that one level added.
+    // Each `if` deletes the rows that one level added.
     if txn.level() >= Level::V0_2 {
         txn.delete(keys::subscription_quota(app));
         txn.delete(keys::opt_out_count(app));

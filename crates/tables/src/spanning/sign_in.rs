@@ -27,14 +27,14 @@ use crate::{
     terminal::{numbers, overlay, owners, profile, registry, revocations::credential_date, sign_ins},
 };
 
-/// A request's time is capped at this far ahead of the entry's, so a caller whose clock is ahead makes the calls of
-/// others outdated for at most this long. Apply depends on this.
+/// The time of a request is capped at this far ahead of the entry's time. Otherwise one caller with a fast
+/// clock could make the later calls of others count as outdated for a long time. Apply depends on this.
 const CLOCK_AHEAD_MAX_MS: u64 = 10_000;
 
 pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied, StoreError> {
     match change {
-        SignInChange::In(asked) => sign_in(txn, &asked),
-        SignInChange::Out(asked) => sign_out(txn, &asked),
+        SignInChange::In(request) => sign_in(txn, &request),
+        SignInChange::Out(request) => sign_out(txn, &request),
         SignInChange::Renew { app, terminal, user } => renew(txn, app, &terminal, &user),
         SignInChange::SetAliasChange { app, logs_out } => alias_change::set(txn, app, logs_out),
     }
@@ -44,7 +44,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
 /// waited for a user who now has a device.
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    // A command changes the terminals of one app.
+    // All entries have the same app, because a command changes the terminals of only one.
     if let Some(&(app, _)) = txn.users_left.first() {
         let nos: Vec<_> = txn.users_left.drain(..).rev().map(|(_, no)| no).collect();
         end_deliveries(txn, app, &nos, true)?;
@@ -57,10 +57,10 @@ pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     in_order.into_iter().try_for_each(|push| release::advance_waiting(txn, push, audience::late))
 }
 
-fn sign_in(txn: &mut Txn<'_>, asked: &SignIn) -> Result<Applied, StoreError> {
-    let SignIn { app, ref terminal, ref user, .. } = *asked;
+fn sign_in(txn: &mut Txn<'_>, request: &SignIn) -> Result<Applied, StoreError> {
+    let SignIn { app, ref terminal, ref user, .. } = *request;
     let known = registered(txn, app, terminal)?;
-    let tags = match check(txn, asked, known.as_ref())? {
+    let tags = match check(txn, request, known.as_ref())? {
         Ok(tags) => tags,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
@@ -73,15 +73,15 @@ fn sign_in(txn: &mut Txn<'_>, asked: &SignIn) -> Result<Applied, StoreError> {
         Some((_, before)) => (before.alias, start_afresh(txn, app, no)?),
         None => (None, 0),
     };
-    profile::change(txn, app, no, &asked.profile)?;
+    profile::change(txn, app, no, &request.profile)?;
     owners::add(txn, app, vec![(terminal.clone(), Owner::Proven)])?;
 
     let mut row = sign_ins::row(txn, no)?;
-    let is_personal = |key: &String| row.tag_keys.contains(key) || has_key(&asked.tags, key);
+    let is_personal = |key: &String| row.tag_keys.contains(key) || has_key(&request.tags, key);
     row.tag_keys = new.tags.into_iter().flatten().map(|(key, _)| key).filter(is_personal).collect();
     row.tag_keys.dedup();
     let issued_at = credential_date(txn, app, terminal, &row)?;
-    record(txn, no, SignInRow { issued_at: Some(issued_at), ..row }, asked.requested_at_ms);
+    record(txn, no, SignInRow { issued_at: Some(issued_at), ..row }, request.requested_at_ms);
     Ok(Applied::SignedIn { no, issued_at, previous, taken })
 }
 
@@ -90,42 +90,44 @@ type Tags = Vec<(String, String)>;
 /// Checks that a sign-in is allowed, and returns the tags that the terminal will have after it.
 fn check(
     txn: &Txn<'_>,
-    asked: &SignIn,
+    request: &SignIn,
     known: Option<&(TerminalNo, Attributes)>,
 ) -> Result<Result<Tags, Refusal>, StoreError> {
-    let mut tags: BTreeSet<_> = asked.tags.iter().cloned().collect();
+    let mut tags: BTreeSet<_> = request.tags.iter().cloned().collect();
     if let Some((no, before)) = known {
-        let is_same_user = before.alias.as_ref() == Some(&asked.user);
-        if !is_same_user && is_outdated(&sign_ins::row(txn, *no)?, asked.requested_at_ms) {
+        let is_same_user = before.alias.as_ref() == Some(&request.user);
+        if !is_same_user && is_outdated(&sign_ins::row(txn, *no)?, request.requested_at_ms) {
             return Ok(Err(Refusal::SignInOutdated));
         }
-        let inherited = sign_ins::inherited(txn, *no, before, Some(&asked.user))?.tags;
-        tags.extend(inherited.into_iter().filter(|(key, _)| !has_key(&asked.tags, key)));
+        let inherited = sign_ins::inherited(txn, *no, before, Some(&request.user))?.tags;
+        tags.extend(inherited.into_iter().filter(|(key, _)| !has_key(&request.tags, key)));
     }
     if tags.len() > TAGS_MAX {
         return Ok(Err(Refusal::TooManyTags));
     }
-    Ok(profile::check(txn, asked.app, [&asked.profile])?.map(|()| tags.into_iter().collect()))
+    Ok(profile::check(txn, request.app, [&request.profile])?.map(|()| tags.into_iter().collect()))
 }
 
-fn sign_out(txn: &mut Txn<'_>, asked: &SignOut) -> Result<Applied, StoreError> {
-    let Some((no, before)) = registered(txn, asked.app, &asked.terminal)? else { return Ok(Applied::Done) };
-    if asked.user.is_some() && before.alias.is_some() && asked.user != before.alias {
+fn sign_out(txn: &mut Txn<'_>, request: &SignOut) -> Result<Applied, StoreError> {
+    let Some((no, before)) = registered(txn, request.app, &request.terminal)? else {
+        return Ok(Applied::Done);
+    };
+    if request.user.is_some() && before.alias.is_some() && request.user != before.alias {
         return Ok(Applied::Done);
     }
     let row = sign_ins::row(txn, no)?;
-    if asked.user.is_some() && row.is_signed_out {
-        // Record the time anyway: this call may have overtaken the sign-in that it ends, which is then refused as
-        // outdated.
-        record(txn, no, row, asked.requested_at_ms);
+    if request.user.is_some() && row.is_signed_out {
+        // Nobody is signed in, but record the time anyway. This sign-out may have overtaken the sign-in that
+        // it ends, and that sign-in must then be refused as outdated.
+        record(txn, no, row, request.requested_at_ms);
         return Ok(Applied::Done);
     }
-    if is_outdated(&row, asked.requested_at_ms) {
+    if is_outdated(&row, request.requested_at_ms) {
         return Ok(Applied::Refused(Refusal::SignInOutdated));
     }
-    record(txn, no, row, asked.requested_at_ms);
-    registry::clear_alias(txn, asked.app, no, None)?;
-    Ok(Applied::SignedOut { taken: start_afresh(txn, asked.app, no)? })
+    record(txn, no, row, request.requested_at_ms);
+    registry::clear_alias(txn, request.app, no, None)?;
+    Ok(Applied::SignedOut { taken: start_afresh(txn, request.app, no)? })
 }
 
 fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<Applied, StoreError> {
@@ -143,9 +145,9 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
     Ok(Applied::SignedIn { no, issued_at, previous: None, taken: 0 })
 }
 
-/// Ends the deliveries and the access of a terminal whose alias has just changed, and returns how many pushes it lost.
-/// A terminal that never had a user keeps its quiet hours and its pushes by tag or id, because whoever used it
-/// anonymously is the user who now signs in.
+/// Ends the deliveries and the access of a terminal whose alias has just changed, and returns how many pushes
+/// were settled. A terminal that never had a user keeps its quiet hours and its pushes by tag or id. Its
+/// anonymous user is taken to be the one who now signs in.
 fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, StoreError> {
     // A second sign-out by `finish_command` would revoke the new credential.
     txn.users_left.clear();

@@ -36,8 +36,9 @@ pub(super) fn end_deliveries(
     Ok(taken)
 }
 
-/// From level 9 on, stops the delivery of the pending pushes of terminals whose users have left: all if `everything` is
-/// set, or else those to an alias. Returns how many were settled at once; the rest is deferred.
+/// Stops the delivery of the pending pushes of terminals whose users have left. Unless `everything` is set,
+/// only pushes to an alias are stopped. Returns how many were settled at once; the rest is deferred. Needs
+/// level 9.
 pub(super) fn cut_off_pushes(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -67,8 +68,8 @@ pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreE
     Ok(())
 }
 
-/// Adds the hint that closes a terminal's connection. It goes before the trailing `AttributesChanged` hints, which
-/// would give the old connection the next user's topics.
+/// Adds the hint that closes a terminal's connection. It is inserted before any `AttributesChanged` hints at
+/// the end of `effects`. If those came first, the old connection would get the next user's topics.
 fn close_connection(effects: &mut Vec<Effect>, terminal: (AppId, TerminalId)) {
     let at =
         effects.iter().rposition(|it| !matches!(it, Effect::AttributesChanged(_))).map_or(0, |at| at + 1);

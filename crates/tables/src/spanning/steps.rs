@@ -23,7 +23,7 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// A queue's turn gets the rows of one step divided by this number.
+/// One turn of a queue may use at most 1/`TURNS_PER_STEP` of a log entry's budget.
 const TURNS_PER_STEP: u32 = 2;
 /// Consecutive `Work::Settle` items are processed together until they have this many terminals.
 const TERMINALS_TOGETHER: u64 = 256;
@@ -56,7 +56,7 @@ pub(super) fn run(txn: &mut Txn<'_>) -> Result<TerminalSet, StoreError> {
 /// Returns the first item of a queue, or a run of `Work::Settle` items, and the number of terminals in that run.
 fn next_items(txn: &Txn<'_>, queue: &QueueRow) -> Result<(Vec<WorkRow>, u64), StoreError> {
     let (mut items, mut terminals) = (Vec::new(), 0);
-    // A cursor is valid only for the items that were begun together.
+    // Once a cursor exists, take exactly the items that it was made for.
     let end = if queue.begun > 0 { queue.first + u64::from(queue.begun) } else { queue.end };
     for ordinal in queue.first..end {
         let item = deferred::item(txn, queue.id, ordinal)?;
@@ -99,7 +99,7 @@ fn work(
             opt_out::index_step(txn, app, category.as_deref(), terminals, cursor)
         }
         (Some(Work::SettleOtherDevices(push, terminals)), _) => enough::step(txn, *push, terminals, cursor),
-        (Some(&Work::MakeSparse(push, block)), _) => PushSets::open_whole(txn, push)?
+        (Some(&Work::MakeSparse(push, block)), _) => PushSets::open_by_own_id(txn, push)?
             .map_or(Ok(()), |push| push.make_sparse(txn, block))
             .map(|()| None),
         (Some(Work::DeleteOwedRows { push, urgent, rows }), _) => {

@@ -32,11 +32,10 @@ use crate::{
 
 /// A sweep begins at least this long after an erasure, so that one sweep covers a series of erasures.
 const DELAY_MS: u64 = 2_000;
-/// The cost of examining a push, besides that of its bytes and names.
+/// The cost, in rows, of examining a push. Its message and its aliases cost extra.
 const ROWS_PER_PUSH: usize = 6;
 /// Reading this many bytes of a message costs as much as a row.
 const BYTES_PER_ROW: u64 = 8_192;
-/// The pushes are read in pages of this length.
 const PAGE_LEN: usize = 256;
 
 impl Tables {
@@ -58,14 +57,14 @@ impl Tables {
         })
     }
 
-    /// Returns whether rows still contain a user whom an app has erased.
+    /// Returns whether the app has erased a user whom the sweep has yet to remove from all rows.
     pub fn is_erasing(&self, app: AppId) -> bool {
         self.ask(|view| Erased::of(view, app)).is_some()
     }
 }
 
-/// Returns the current last push id, the app's last event id and the count of commands, which bound the data that an
-/// erasure or a sweep covers.
+/// Returns the current last push id, the app's last event id and the count of commands. An erasure or a sweep
+/// covers the data up to these positions.
 pub(super) fn newest(txn: &Txn<'_>, app: AppId) -> Result<ErasedRow, StoreError> {
     Ok(ErasedRow {
         push: txn.push_id(txn.head.last_push),
@@ -184,10 +183,10 @@ fn pushes(
     Ok(page.last().filter(|_| page.len() == PAGE_LEN).map(|(id, ..)| PushId(id.0 + 1)))
 }
 
-/// Purges a push that was only for erased users, or else removes their aliases from it. Returns `false` if the push
-/// must be examined again, because its bundle has no owed rows yet.
+/// Purges a push that was only for erased users, or else removes their aliases from it. Returns `false` if
+/// the budget ran out in [`isolate`], so that the push must be examined again.
 fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, StoreError> {
-    let Some(push) = PushSets::open_whole(txn, id)? else { return Ok(true) };
+    let Some(push) = PushSets::open_by_own_id(txn, id)? else { return Ok(true) };
     let mut provenance = push.provenance(txn)?;
     txn.budget.charge(provenance.as_ref().map_or(0, erased::count_names));
     if provenance.as_ref().map_or(Ok(false), |it| erased.has_push(txn, id, it))? {
@@ -215,7 +214,8 @@ fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, Sto
             _ => txn.put(keys::provenance(id), &*provenance),
         }
     }
-    // The late audience and the names for a fallback are checked separately, because the provenance may be truncated.
+    // The late audience and the fallback's names are checked even if the provenance has no erased alias,
+    // because the provenance may be truncated.
     if push.row.release.is_some()
         && let Some(mut filter) = txn.read::<AudienceFilterRow>(&keys::audience_filter(id))?
         && let Some(late) = &mut filter.late
@@ -232,8 +232,9 @@ fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, Sto
     Ok(true)
 }
 
-/// If a push is in a bundle, writes the bundle's owed rows and gives each of its messages a row of its own. Returns
-/// `false` if the budget was spent on the owed rows of older bundles, which come first.
+/// If a push is in a bundle, writes the bundle's owed rows and gives each of its messages a row of its own.
+/// Older young bundles must get their owed rows first. Returns `false` if the budget ran out before this
+/// bundle's turn.
 fn isolate(txn: &mut Txn<'_>, id: PushId) -> Result<bool, StoreError> {
     let Some(StoredPush::Bundle(_)) = txn.find_push(id)? else { return Ok(true) };
     let rows = txn.file_upto(id, txn.budget.items(1).max(BUNDLE_LEN_MAX));

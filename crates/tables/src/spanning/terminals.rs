@@ -35,7 +35,8 @@ pub(crate) fn register(
             None => {
                 let ended = temporary::end(txn, app, &terminal.id)?;
                 if let Some(former) = ended.former.filter(|_| txn.has(Feature::LiveRegistration)) {
-                    // The leader finds the connection that it must close by this number.
+                    // Do not reuse the temporary number yet. The leader needs it to find the connection that
+                    // it must close.
                     numbers::delay_reuse(txn, app, &terminal.id, former)?;
                 }
                 let no = registry::add(txn, app, terminal)?;
@@ -72,7 +73,8 @@ pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
     let nos = registry::registered_of(txn, app, terminals)?;
     let (now, later) = nos.split_at(clear(txn, app, &nos)?);
     let deleted = registry::remove(txn, app, now)?;
-    // The latest possible issue time. A credential issued in the same second as a revocation is dated after it.
+    // Find the latest issue time that any of these credentials can have. That may be in the future, because a
+    // credential that is issued in the same second as a revocation is dated one second after it.
     let mut issued_until = (txn.true_ms() / 1_000).max(row.revoked_until.saturating_add(1));
     for (_, id) in &deleted {
         let before = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0);
@@ -106,7 +108,7 @@ pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result
     Ok(len)
 }
 
-/// Like [`clear`] for all the terminals, below level 9.
+/// The form of [`clear`] below level 9. Handles all of `nos`.
 pub(super) fn clear_at_once(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     let set: RoaringBitmap = nos.iter().map(|no| no.0).collect();
     // Settle first, because ending the sessions would drop the pending pushes with another reason.

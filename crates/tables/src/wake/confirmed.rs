@@ -1,4 +1,5 @@
-//! Records the deliveries that the vendor behind a webhook's channel has confirmed.
+//! Records delivery confirmations for wakes by webhook. They come from the vendor to which the webhook's
+//! receiver has passed the message.
 
 use cluster_proto::{
     AppId, PushId, State, TerminalNo,
@@ -27,7 +28,8 @@ pub(super) fn record(
     for (id, no) in wakes {
         let Some(mut push) = PushSets::open(txn, id)?.filter(|push| push.row.app == app) else { continue };
         let terminal = RoaringBitmap::from([no.0]);
-        // A confirmation can overtake the record of the webhook's response.
+        // A confirmation can arrive before the webhook's response is recorded, so the terminal's address
+        // counts too.
         let address = txn.read::<AddressRow>(&keys::wake_address(no))?;
         let is_of_webhook = address.is_some_and(|row| row.address.target.service() == Service::Webhook)
             || !WakeSet::AcceptedBy(Service::Webhook).among(txn, push.id, &terminal)?.is_empty();

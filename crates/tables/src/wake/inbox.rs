@@ -1,7 +1,7 @@
 //! Records what a terminal fetches from its inbox, and what it reports there.
 //!
-//! The inbox returns no push that selected the terminal only by a subscription, because that is subject to ACL rules,
-//! which only the edge checks.
+//! The inbox omits a push that selects the terminal only as a subscriber. Such a push is subject to the ACL
+//! rules, which only edges check.
 
 use cluster_proto::{
     AppReceipt, Feature, PushId, PushKind, State, TerminalNo, TerminalSet,
@@ -86,7 +86,8 @@ pub(super) fn report(
             push.close(txn)?;
         }
     }
-    // Otherwise a resumed session would repeat a begun QoS 2 delivery, perhaps to the next user.
+    // End the session's exchanges for these pushes. Otherwise it would resume a QoS 2 delivery, perhaps to
+    // the next user.
     exchanges::end_taken(txn, no, &taken)?;
     let displayed: Vec<_> = report.displayed.into_iter().map(PushName::Id).collect();
     let opened = clicks.into_iter().map(PushName::Click).chain(report.opened.into_iter().map(PushName::Id));

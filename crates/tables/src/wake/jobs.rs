@@ -43,7 +43,6 @@ impl Tables {
         })
     }
 
-    /// Returns whether a job's push is neither settled nor withdrawn.
     pub fn is_job_live(&self, job: PushId) -> bool {
         let push = self.ask(|view| PushSets::open(view, job));
         push.is_some_and(|push| push.row.withdrawn.is_none() && push.row.settled_at_ms.is_none())
@@ -54,7 +53,7 @@ impl Tables {
         self.ask_snapshot(|tables| remaining(tables, job)).into()
     }
 
-    /// Returns those of a job's `terminals` that still lack the push.
+    /// Returns those of `terminals` for which the job's push is still pending and not withdrawn.
     pub fn to_wake_among(&self, job: PushId, terminals: &RoaringBitmap) -> TerminalSet {
         let lacking = self.ask(|view| {
             let push = PushSets::open(view, job)?.filter(|push| push.row.withdrawn.is_none());
@@ -100,7 +99,8 @@ pub(super) fn claim(
         claimed -= &opted_out;
         marks::add(txn, push.row.app, push.id, Mark::Unwakeable(Unwakeable::OptedOut), opted_out)?;
     }
-    // An earlier attempt that was not refused may have arrived, whatever becomes of this one.
+    // A terminal that is still in `Claimed` had an earlier attempt that was not refused, and may have the
+    // message. Record that in `Exposed`, because a refusal of this attempt will remove it from `Claimed`.
     let repeated = WakeSet::Claimed.among(txn, push.id, &claimed)?;
     WakeSet::Exposed.add(txn, push.id, &repeated)?;
     WakeSet::Claimed.add(txn, push.id, &(with_message & &claimed))?;

@@ -36,7 +36,6 @@ impl Tables {
         self.ask(|view| read(view, &keys::wake_overrides(push))).unwrap_or_default()
     }
 
-    /// Returns the terminals whose wake for a push had the result `mark`.
     pub fn wake_marked(&self, push: PushId, mark: Mark) -> TerminalSet {
         self.ask_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
     }
@@ -56,7 +55,6 @@ impl Tables {
         self.ask_snapshot(|tables| WakeSet::Native.all(tables, push)).into()
     }
 
-    /// Returns the result of waking a terminal for a push, if one is recorded.
     pub fn wake_mark_of(&self, push: PushId, no: TerminalNo) -> Option<Mark> {
         let has = |mark: &Mark| {
             self.ask(|view| WakeSet::Marked(*mark).block(view, push, no.block())).contains(no.0)

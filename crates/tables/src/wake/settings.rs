@@ -1,4 +1,4 @@
-//! Changes an app's accounts and origins, and the addresses of its terminals.
+//! Changes an app's wake settings, such as its push service accounts, and its terminals' wake addresses.
 
 use cluster_proto::{
     AppId, TerminalNo,
@@ -24,12 +24,10 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns an app's wake settings.
     pub fn wake_settings(&self, app: AppId) -> WakeAppRow {
         self.ask(|view| read(view, &keys::wake_app(app))).unwrap_or_default()
     }
 
-    /// Returns whether an app has an account at any push service.
     pub fn has_wake_service(&self, app: AppId) -> bool {
         let has_wakes = self.view().agreed.has_wakes;
         has_wakes && !self.wake_settings(app).services.is_empty()
@@ -148,8 +146,8 @@ pub(super) fn set_address(
     }
     let row = wake_address::new_row(txn, address, authority);
     if let Some(PreviousHolder { no: from, was_native: true }) = wake_address::put(txn, app, no, &row)? {
-        // After an update that adds a Carillon library, a device may register under another id than it was imported
-        // with, and must keep its opt-outs.
+        // The address was a native one of another terminal. After an update that adds a Carillon library, a
+        // device may register under a new id, and must keep the opt-outs of its imported id.
         let mut opt_outs = NewOptOuts::default();
         opt_outs.copy(txn, from, &terminal.id)?;
         opt_outs.store(txn, app)?;

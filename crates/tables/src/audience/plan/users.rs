@@ -39,7 +39,8 @@ pub(super) struct Cache {
     history: RefCell<HistoryCache>,
 }
 
-/// Refuses a late audience whose pace would make apply visit the users of a large app every second.
+/// Refuses a paced push to a late audience with a `users` term, if the app is large. Apply would have to read
+/// the user of every terminal for each wave.
 pub(crate) fn check_pace(
     tables: &impl Read,
     app: AppId,
@@ -103,7 +104,6 @@ fn related(tables: &impl Read, app: AppId, terminals: &RoaringBitmap) -> Result<
     Ok(named.look_up_devices(tables, app)? | users::history::former_devices(tables, app, terminals)?)
 }
 
-/// Evaluates a plan for the registered terminals in the scope.
 fn in_scope(tables: &impl Read, plan: Plan, given: &Given<'_>) -> Result<RoaringBitmap, StoreError> {
     let plan = match &given.scope {
         Some(scope) => Plan::And(vec![Plan::Set(by_block(scope).into_iter().collect()), plan]),
@@ -250,8 +250,8 @@ impl Operand {
         }
     }
 
-    /// Returns the selected pairs of a terminal and a former user. Only a status leaf adds such a pair; other leaves
-    /// can only exclude it.
+    /// Returns the selected pairs of a terminal and a former user. Only a status, such as `opened:P`, can
+    /// select such a pair. Other terms can only exclude it.
     fn departed(&self) -> Departed {
         match self {
             Self::Status(recipients) => recipients.departed.clone(),

@@ -4,12 +4,13 @@
 //! A [`CutOff`] is settled at once as far as the entry's budget allows ([`sweep`]), and the rest is deferred. Until the
 //! deferred work is done, the pushes count as pending, but the cut-off is already in effect in two ways.
 //!
-//! First, the terminal's backlog cannot be read, so a new connection or an inbox gets nothing. Second, after a
-//! sign-out, any code that would settle or release one of the pushes, wake the terminal for it, or select the terminal
-//! by it, consults [`sign_outs`] first.
+//! First, the terminal's backlog cannot be read, so a new connection or an inbox gets nothing. Second, after
+//! a sign-out, other code calls [`sign_outs`] before it acts on one of the pushes for that terminal. This
+//! applies to settling or releasing the push, to waking the terminal, and to audiences such as `pending:P`.
 //!
-//! After a session's end or a terminal's deletion, a push that expires or is recalled before the deferred work reaches
-//! it settles as expired or cancelled instead, unless the cut-off counts it as sent.
+//! A session's end or a terminal's deletion has no such precedence. If a push expires or is recalled before
+//! the deferred work reaches it, it settles as expired or cancelled. The exception is a push that the cut-off
+//! would settle as sent.
 
 mod sweep;
 
@@ -29,8 +30,8 @@ use crate::{
     },
 };
 
-/// Cuts off the pushes that `terminals` are owed now, and defers what exceeds the entry's budget. `open` lists the
-/// terminals that are still connected ([`CutOff::open`]). Returns how many pending deliveries were settled at once.
+/// Settles the pushes that `terminals` are owed now, and defers what exceeds the entry's budget. `open` lists
+/// the terminals that are still connected. Returns how many deliveries were settled at once.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -59,8 +60,8 @@ pub(crate) fn record(
     Ok(taken)
 }
 
-/// Continues settling the deferred cut-offs in `items`, which are consecutive in `queue`. Once they are finished, adds
-/// the terminals that have no cut-off left, and whose backlog can thus be read again, to `freed`.
+/// Continues the deferred cut-offs in `items`, which are consecutive in `queue`. When they are finished, adds
+/// to `freed` each terminal that has no other cut-off. Its backlog can then be read again.
 pub(crate) fn step(
     txn: &mut Txn<'_>,
     (queue, app): (QueueId, AppId),

@@ -1,7 +1,8 @@
 //! Finds the pending pushes to which cut-offs apply, and settles them until the entry's budget is spent.
 //!
-//! The owed rows of blocks are scanned before those of single terminals, because between two steps a block's row can be
-//! replaced by rows of its terminals, but not the reverse.
+//! The owed rows of blocks are scanned before those of single terminals. Between two log entries, a block can
+//! become sparse, which moves its push to the rows of single terminals. The opposite order could miss that
+//! push.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ use crate::{
     },
 };
 
-// Apply depends on these constants. Their costs are charged to the entry's budget in addition to the changed rows.
+// Apply depends on these constants. These costs are charged to the budget in addition to the changed rows.
 
 /// The cost, in rows, of reading the sets of one block of a broad push and recording their change.
 const ROWS_PER_BLOCK: usize = 16;
@@ -39,7 +40,6 @@ const CUTS_PER_ROW: usize = 16;
 const ROWS_PER_OWED: usize = 5;
 /// The number of pushes in young bundles that are listed for the cost of one row.
 const YOUNG_PER_ROW: usize = 4;
-/// The rows of blocks are read in pages of this many.
 const PAGE_LEN: usize = 64;
 
 /// Settles several cut-offs of one app together, so that each push is read once for all of them.
@@ -49,11 +49,11 @@ pub(super) struct Sweep<'a> {
     /// Sorted pairs of a terminal and the index in `cuts` of a cut-off that names it. Empty if there is only one
     /// cut-off.
     places: Vec<(u32, usize)>,
-    /// Whether the app's deferred sign-outs are applied to a push before `cuts`. They are, unless `cuts` are themselves
-    /// the head of the queue of sign-outs.
+    /// Whether the app's deferred sign-outs are applied to each push before `cuts`. False only if `cuts` are
+    /// those sign-outs.
     follows_sign_outs: bool,
-    /// Whether the app's deferred session ends and deletions take precedence, for the terminals that they count as
-    /// sent.
+    /// Whether a terminal settles as sent, instead of dropped, if a deferred session end or deletion says
+    /// that it may have the push. False only if `cuts` are those session ends and deletions.
     follows_endings: bool,
     /// How many pending deliveries each of `cuts` has settled.
     taken: Vec<u64>,
@@ -96,8 +96,8 @@ impl<'a> Sweep<'a> {
         self.taken.iter().copied()
     }
 
-    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. Terminals that are owed
-    /// nothing are finished even if the budget is spent.
+    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. If the
+    /// terminals are owed nothing, the sweep finishes even without any budget.
     pub(super) fn run(&mut self, txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
         let terminals = self.cuts.iter().map(|cut| &cut.terminals).union();
         if keys::is_owed_by_terminal(cursor) {
@@ -181,7 +181,8 @@ impl<'a> Sweep<'a> {
         // bundle has no owed row yet, and is listed under the key that its row will have.
         let mut rows = BTreeMap::new();
         for (id, _) in young.into_iter().filter(|(push, value)| is_meant(*push, value)) {
-            let key = PushSets::open_whole(txn, id)?.map(|push| keys::owed(push.row.options.urgent, no, id));
+            let key =
+                PushSets::open_by_own_id(txn, id)?.map(|push| keys::owed(push.row.options.urgent, no, id));
             rows.extend(key.filter(|key| key >= cursor).map(|key| (key, Some(id))));
         }
         let mut stored = 0;
@@ -207,7 +208,8 @@ impl<'a> Sweep<'a> {
         Ok(None)
     }
 
-    /// Returns the ascending indexes in `cuts` of the cut-offs that name any of `terminals`, and possibly of others.
+    /// Returns the ascending indexes in `cuts` of the cut-offs that name any of `terminals`. May return the
+    /// indexes of other cut-offs too.
     fn concerning(&self, terminals: &RoaringBitmap) -> Vec<usize> {
         if terminals.len() >= self.cuts.len() as u64 {
             return (0..self.cuts.len()).collect();
@@ -226,7 +228,7 @@ impl<'a> Sweep<'a> {
         let places = self.concerning(among);
         txn.budget.charge(ROWS_PER_PUSH + places.len() / CUTS_PER_ROW);
         txn.charged(|txn| {
-            let Some(mut push) = PushSets::open_whole(txn, id)? else { return Ok(()) };
+            let Some(mut push) = PushSets::open_by_own_id(txn, id)? else { return Ok(()) };
             let has_changed = self.follows_sign_outs && !sign_outs::settle(txn, &mut push, among)?.is_empty();
             let verdict = Verdict::new(txn, &push, places.iter().map(|at| (*at, &self.cuts[*at])), among)?;
             txn.budget.charge(verdict.rows_read);

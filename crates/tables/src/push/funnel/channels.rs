@@ -17,8 +17,8 @@ const NONE: &str = "none";
 /// Returns the terminals of each channel. A woken terminal counts for its push service even if it then acknowledges
 /// over MQTT.
 ///
-/// Only `fallback` and `none` overlap other groups. Removing handed-over terminals from the channel that failed them
-/// would inflate its rates.
+/// A terminal in `fallback` is also in one other group. If it were removed from the channel that failed to
+/// reach it, that channel's rates would look too good.
 pub(super) fn of(
     tables: &impl Read,
     push: PushId,
@@ -46,7 +46,8 @@ pub(super) fn of(
     Ok(groups)
 }
 
-/// Leaves in the row `none` only the terminals that no push has reached by any channel.
+/// Removes from the row `none` the terminals that are in any other row, because another push of the campaign
+/// has reached them or they were handed over.
 pub(super) fn remove_reached_from_none(rows: &mut BTreeMap<String, Stages>) {
     let Some(none) = rows.remove(NONE) else { return };
     let unreached = rows.values().fold(none.audience(), |rest, row| rest - row.audience());

@@ -20,7 +20,6 @@ use crate::{
     terminal::users::is_complete,
 };
 
-/// The ids of a campaign are read in pages of this length.
 const PAGE_LEN: usize = 10_000;
 /// The name of the funnel row for the terminals to which a push with variants was not released. No variant can have
 /// this name.
@@ -31,21 +30,17 @@ const ROWS_OF_TOTALS: [FunnelBy; 3] = [FunnelBy::Language, FunnelBy::Channel, Fu
 /// Apply depends on this.
 const TOTALS_ROWS_MAX: usize = 256;
 
-/// The pushes that a funnel covers.
 #[derive(Clone, Debug)]
 pub enum FunnelOf {
     /// One push, by its own id or that of a wave.
     Push(PushId),
-    /// All pushes with this label.
     Campaign(PushLabel),
 }
 
-/// What a funnel counts.
+/// What a funnel counts, and how it breaks the counts down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FunnelBy {
-    /// Terminals.
     Terminal,
-    /// Users.
     User,
     /// Terminals, also by the language of their text.
     Language,
@@ -55,14 +50,11 @@ pub enum FunnelBy {
     Variant,
 }
 
-/// The counts of a push or campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Funnel {
-    /// The counts over all pushes.
     pub total: FunnelCounts,
     /// The counts by language, channel or variant.
     pub rows: BTreeMap<String, FunnelCounts>,
-    /// The number of pushes.
     pub pushes: u64,
     /// The number of pushes whose audience is not evaluated yet.
     pub unknown_audiences: u64,
@@ -71,7 +63,6 @@ pub struct Funnel {
 }
 
 impl Tables {
-    /// Returns the funnel of an app's push or campaign.
     pub fn funnel(&self, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<Funnel, Refusal> {
         let now_ms = self.view().head.at_ms;
         let funnel = self.ask_snapshot(|tables| {

@@ -22,7 +22,6 @@ pub(super) enum Stage {
     Opened,
 }
 
-/// The number of stages.
 pub(super) const STAGES: usize = Stage::Opened as usize + 1;
 
 impl From<State> for Stage {
@@ -39,27 +38,20 @@ impl From<State> for Stage {
     }
 }
 
-/// Counts of distinct terminals or users. One that is in several states counts in the first of them, in the order of
-/// these fields.
+/// Counts of distinct terminals or users. A terminal or user can have different states for the pushes of a
+/// campaign. It then counts only in the first of these states, in the order of the fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FunnelCounts {
-    /// Those that acknowledged a push.
     pub delivered: u64,
-    /// Those that were sent a push without acknowledging it.
     pub sent: u64,
-    /// Those that have still to receive a push.
     pub pending: u64,
-    /// Those for which a push expired.
     pub expired: u64,
-    /// Those for which a push was dropped.
     pub dropped: u64,
-    /// Those for which a push was recalled.
     pub cancelled: u64,
-    /// Those for which a push was replaced.
     pub collapsed: u64,
-    /// Those that reported a push as displayed, in any state.
+    /// Those that reported a push as displayed, whatever their delivery state.
     pub displayed: u64,
-    /// Those that reported a push as opened, in any state.
+    /// Those that reported a push as opened, whatever their delivery state.
     pub opened: u64,
     /// Those that acknowledged a push and opened none.
     pub unopened: u64,
@@ -92,7 +84,6 @@ impl FunnelCounts {
         Self { delivered, sent, pending, expired, dropped, cancelled, collapsed, displayed, opened, unopened }
     }
 
-    /// Returns the sum of the states.
     pub fn audience(&self) -> u64 {
         self.delivered
             + self.sent
@@ -103,8 +94,8 @@ impl FunnelCounts {
             + self.collapsed
     }
 
-    /// Returns the fraction of the recipients with a delivery that opened a push, or `None` if there are none. Opening
-    /// counts as proof of delivery, so the rate never exceeds 1.
+    /// Returns the fraction of the reached recipients that opened a push, or `None` if none was reached. A
+    /// recipient is reached if it acknowledged or opened a push, so the rate never exceeds 1.
     pub fn open_rate(&self) -> Option<f64> {
         let reached = self.opened + self.unopened;
         (reached > 0).then(|| self.opened as f64 / reached as f64)
@@ -129,7 +120,6 @@ impl From<FunnelCounts> for totals::Stages {
     }
 }
 
-/// The terminals in each [`Stage`].
 #[derive(Debug, Default)]
 pub(super) struct Stages(pub(super) [RoaringBitmap; STAGES]);
 
@@ -140,14 +130,14 @@ impl Stages {
         let Self(mut sets) = Self::default();
         if let AudienceRow::Small(_) = push.row.audience {
             for state in State::ALL {
-                sets[Stage::from(state) as usize] |= push.whole(tables, state)?;
+                sets[Stage::from(state) as usize] |= push.all_in_state(tables, state)?;
             }
             for (stage, what) in REPORTS {
                 sets[stage as usize] = push.reported(tables, what)?;
             }
             return Ok(Self(sets));
         }
-        // A snapshot caches no blocks, so each is read once for all stages.
+        // A snapshot does not cache blocks, so read each block once for all stages.
         for block in broad::blocks(tables, push.id)? {
             let block = tables.block(push.id, block)?;
             for state in State::ALL {

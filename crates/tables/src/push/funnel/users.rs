@@ -13,11 +13,10 @@ use crate::{
     },
 };
 
-/// The recipients in each stage.
 #[derive(Debug, Default)]
 pub(super) struct UserStages {
     stages: [Recipients; STAGES],
-    /// The changes of user since the first push.
+    /// The changes of the terminals' users since the oldest push that was added.
     history: HistoryCache,
 }
 
@@ -29,7 +28,7 @@ struct Users {
 }
 
 impl Users {
-    /// Adds the users of terminals that `span` covers.
+    /// Adds the users of `terminals`, which `span` must cover.
     fn add(&mut self, span: &Span, terminals: &RoaringBitmap) {
         let mut without_alias = Vec::new();
         terminals.iter().for_each(|no| match span.user(no) {

@@ -58,8 +58,9 @@ impl PushSets {
         Ok(())
     }
 
-    /// Removes settled terminals from the `collapsing` set, and marks the push as settled if nothing is pending. Moves
-    /// it from the expiry to the retention queue unless it is in a bundle, which maintains its own entries there.
+    /// Removes settled terminals from the `collapsing` set. If nothing is pending, marks the push as settled
+    /// and moves it from the expiry queue to the retention queue. A bundle maintains the queue entries of its
+    /// pushes itself.
     fn finish(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         debug_assert!(self.is_conserved(), "the states of push {} do not add up to its audience", self.id);
         if self.row.collapsing {
@@ -68,7 +69,6 @@ impl PushSets {
             self.row.collapsing = !still.is_empty();
             if still != before {
                 taken_sets::retain(txn, self.id, &still)?;
-                // If the set is empty, its row is deleted.
                 *txn.set_mut(keys::collapsing(self.id))? = still;
             }
         }

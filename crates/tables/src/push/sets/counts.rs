@@ -5,7 +5,6 @@ use cluster_proto::{AppReceipt, State, rows::AudienceRow};
 use super::PushSets;
 use crate::push::small;
 
-/// The number of a push's terminals in each state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
     /// The size of the audience, which is the sum of `by_state` (I5).
@@ -17,14 +16,12 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Returns the number of terminals in `state`.
     pub fn of(&self, state: State) -> u64 {
         self.by_state.iter().find(|(of, _)| *of == state).map_or(0, |(_, count)| *count)
     }
 }
 
 impl PushSets {
-    /// Returns the number of terminals that reported `what`.
     pub(crate) fn count_reported(&self, what: AppReceipt) -> u64 {
         match &self.row.audience {
             AudienceRow::Small(targets) => small::reported(targets, what).len(),

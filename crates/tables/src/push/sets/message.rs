@@ -42,7 +42,6 @@ impl PushSets {
         tables.show(&key, |row| bundled_messages::find_provenance(&key, row, self.id))?.unwrap_or(Ok(None))
     }
 
-    /// Returns whether a back-end addressed the push to `all`.
     pub(in crate::push) fn is_to_all(&self, tables: &impl Read) -> Result<bool, StoreError> {
         let all = WrittenAudience::Whole(Cow::Owned(Audience::All));
         Ok(self.provenance(tables)?.is_some_and(|provenance| provenance.request.audience == all))

@@ -23,7 +23,7 @@ use cluster_proto::{
 };
 
 pub use self::counts::Counts;
-pub(crate) use self::{close::sender_of_row, settle::may_be_untrue};
+pub(crate) use self::{close::sender_of_row, settle::may_become_sent};
 use super::{collapse_keys::Keyed, waves};
 use crate::{
     Tables,
@@ -41,20 +41,20 @@ use crate::{
 pub(crate) struct PushSets {
     pub(crate) id: PushId,
     pub(crate) row: PushRow,
-    /// The wave's slice if the push was opened by a wave's id, or else `Slice::All`. Some reads cover only this part.
+    /// The wave's terminals if the push was opened by a wave's id, or else `Slice::All`. Some reads, such as
+    /// `in_state`, cover only these terminals.
     pub(crate) part: Slice,
     pub(crate) home: Home,
 }
 
-/// Where a push is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Home {
     /// In rows of its own.
     Row,
-    /// In a bundle.
     Bundle {
-        /// The id in the key of the row that holds the message: the bundle's last id, or the push's own once each
-        /// message has its own row. The last id grows while the bundle is open, so apply must not read messages then.
+        /// The id in the key of the row that holds the message. That is the bundle's last id, or the push's
+        /// own id once each message has its own row. While pushes are still being added to the bundle, its
+        /// last id grows, so apply must not read messages then.
         messages: PushId,
     },
 }
@@ -69,15 +69,14 @@ impl Home {
 impl PushSets {
     /// Opens a push by its own id, or by that of one of its waves.
     pub(crate) fn open(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
-        if let Some(push) = Self::open_whole(tables, id)? {
+        if let Some(push) = Self::open_by_own_id(tables, id)? {
             return Ok(Some(push));
         }
         let Some(WaveRow { push, slice }) = waves::find(tables, id)? else { return Ok(None) };
-        Ok(Self::open_whole(tables, push)?.map(|push| Self { part: slice, ..push }))
+        Ok(Self::open_by_own_id(tables, push)?.map(|push| Self { part: slice, ..push }))
     }
 
-    /// Opens a push by its own id.
-    pub(crate) fn open_whole(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn open_by_own_id(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
         Ok(tables.find_push(id)?.and_then(|stored| match stored {
             StoredPush::Row(row) => Some(Self::of_row(id, row)),
             StoredPush::Bundle(bundle) => Self::in_bundle(&bundle, id),
@@ -107,7 +106,6 @@ impl PushSets {
         self.home != Home::Row && txn.is_young(self.id)
     }
 
-    /// Returns the push's app and collapse key, if it has one.
     pub(crate) fn keyed(&self) -> Option<Keyed<'_>> {
         self.row.options.collapse_key.as_deref().map(|key| Keyed { app: self.row.app, key })
     }

@@ -1,5 +1,8 @@
-//! Keeps a push from being settled as never sent while a [deferred](crate::push::cut_off) deletion or end of a session
-//! has yet to count it as sent. If the connection was still open, only that cut-off knows what was in flight.
+//! Gives precedence to a [deferred](crate::push::cut_off) deletion or session end that will settle a push as
+//! sent.
+//!
+//! If the terminal was still connected at that cut-off, only the cut-off records which pushes were in flight.
+//! Without this module, an expiry that came first could settle such a push as never sent.
 
 use std::collections::BTreeSet;
 

@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// Moves the owed rows of `pending`, which were held until now, to the new wave `id`.
+    /// Moves the owed rows of `pending` from the push's own id to the new wave `id`.
     pub(crate) fn owe_wave(
         &self,
         txn: &mut Txn<'_>,
@@ -41,14 +41,13 @@ impl PushSets {
             }
             AudienceRow::Broad(_) => {
                 for block in blocks_of(pending) {
-                    broad::follow_wave(txn, self.index(), block, pending, value)?;
+                    broad::update_owed_after_wave(txn, self.index(), block, pending, value)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Writes `value` to the owed rows of the `pending` terminals.
     pub(super) fn mark_owed(
         &self,
         txn: &mut Txn<'_>,
@@ -78,7 +77,6 @@ impl PushSets {
         broad::make_sparse_late(txn, self.index(), block, self.owed_value())
     }
 
-    /// Returns the properties from which the keys of a broad push's owed rows are built.
     pub(crate) fn index(&self) -> Index {
         let is_planned = self.row.release.is_some();
         let is_topic = self.row.kind == PushKind::Topic;

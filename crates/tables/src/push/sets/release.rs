@@ -24,7 +24,6 @@ impl PushSets {
         }
     }
 
-    /// Returns the terminals in `set` to which the push is released.
     pub(crate) fn released(
         &self,
         tables: &impl Read,
@@ -55,7 +54,8 @@ impl PushSets {
         Ok(ids().min().zip(ids().max()).unwrap_or((self.id, self.id)))
     }
 
-    /// Returns the terminals in `set` that belong to `part`.
+    /// Returns the terminals in `set` that belong to the wave by whose id the push was opened. Returns all of
+    /// them if it was opened by its own id.
     pub(crate) fn in_part(
         &self,
         tables: &impl Read,
@@ -79,7 +79,9 @@ impl PushSets {
         slice: Slice,
     ) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
-            AudienceRow::Small(_) => self.in_slice(tables, slice, &self.whole(tables, State::Pending)?),
+            AudienceRow::Small(_) => {
+                self.in_slice(tables, slice, &self.all_in_state(tables, State::Pending)?)
+            }
             AudienceRow::Broad(_) => broad::pending_in_slice(tables, self.id, slice),
         }
     }
@@ -128,7 +130,7 @@ impl PushSets {
 
     /// Moves the start of the push's time to live from `before_ms` to `from_ms`, which shifts its expiry by the same
     /// amount.
-    pub(crate) fn live_from(
+    pub(crate) fn shift_expiry(
         &mut self,
         txn: &mut Txn<'_>,
         before_ms: u64,
@@ -139,10 +141,10 @@ impl PushSets {
         self.row.expires_at_ms = from_ms.saturating_add(ttl_ms);
         txn.put_timer(self.row.app, keys::expiry(self.row.expires_at_ms, self.id), &());
         if matches!(self.row.audience, AudienceRow::Small(_)) {
-            // Each wave rewrites the owed rows of its terminals anyway.
+            // The owed rows contain the expiry, but those of a small push are rewritten by their wave anyway.
             return Ok(());
         }
-        let pending = self.whole(txn, State::Pending)?;
+        let pending = self.all_in_state(txn, State::Pending)?;
         self.mark_owed(txn, &Waves::default(), &pending, self.owed_value())
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         broad,
         collapse_keys::Keyed,
         prefetch::PrefetchedRows,
-        small::{self, Of},
+        small::{self, SmallIndex},
         wake_sets,
         waves::Waves,
     },
@@ -63,7 +63,7 @@ impl PushSets {
         terminals: &TerminalSet,
         state: State,
     ) -> Result<(), StoreError> {
-        if may_be_untrue(txn, self.id, state) {
+        if may_become_sent(txn, self.id, state) {
             sign_outs::settle(txn, self, &terminals.bitmap())?;
             open_endings::settle(txn, self, &terminals.bitmap())?;
             self.settle_exposed(txn, &terminals.bitmap())?;
@@ -117,7 +117,6 @@ impl PushSets {
         txn.note(self.row.app, self.id, state.code(), gained);
     }
 
-    /// Settles terminals in one block of a broad push, and returns those whose state changed.
     fn settle_block(
         &mut self,
         txn: &mut Txn<'_>,
@@ -156,9 +155,10 @@ impl PushSets {
     }
 }
 
-/// Returns whether `state` claims that the terminal never received the push, while a wake, an inbox, an earlier
-/// connection or a deferred cut-off may contradict that.
-pub(crate) fn may_be_untrue(txn: &Txn<'_>, push: PushId, state: State) -> bool {
+/// Returns whether a terminal that is settled in `state` may have to settle as sent instead. That is possible
+/// if `state` says that the push never arrived, but a wake, an inbox, an earlier connection or a deferred
+/// cut-off may know otherwise.
+pub(crate) fn may_become_sent(txn: &Txn<'_>, push: PushId, state: State) -> bool {
     says_unsent(state)
         && (txn.agreed.has_wakes || txn.agreed.deferred.items > 0 || written::may_have_any(txn, push))
 }
@@ -167,14 +167,14 @@ fn says_unsent(state: State) -> bool {
     !matches!(state, State::Delivered | State::Sent)
 }
 
-/// Splits a row into the properties that locate a small push's index rows, and the mutable audience.
+/// Splits a row into the properties that locate a small push's index rows and the mutable audience.
 fn parts<'a>(
     push: PushId,
     is_young: bool,
     row: &'a mut PushRow,
     waves: &'a Waves,
-) -> (Of<'a>, &'a mut AudienceRow) {
+) -> (SmallIndex<'a>, &'a mut AudienceRow) {
     let PushRow { app, options, audience, .. } = row;
     let keyed = options.collapse_key.as_deref().map(|key| Keyed { app: *app, key });
-    (Of { push, urgent: options.urgent, is_young, keyed, waves }, audience)
+    (SmallIndex { push, urgent: options.urgent, is_young, keyed, waves }, audience)
 }

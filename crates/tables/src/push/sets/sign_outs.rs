@@ -33,8 +33,8 @@ impl Tables {
     }
 }
 
-/// Settles a push for those of `terminals` whose deferred sign-out applies to it, and returns them. If there are any,
-/// the caller must close the push.
+/// Settles a push for those of `terminals` whose deferred sign-out applies to it, and returns these
+/// terminals. If there are any, the caller must close the push.
 #[inline]
 pub(crate) fn settle(
     txn: &mut Txn<'_>,
@@ -67,8 +67,8 @@ pub(crate) fn without_taken(
     Ok(pending - Verdict::new(tables, push, cuts.iter().enumerate(), &terminals)?.terminals())
 }
 
-/// Returns those of `terminals` that have a deferred sign-out. Also returns those sign-outs in queue order, possibly
-/// among others of the app.
+/// Returns those of `terminals` that have a deferred sign-out, and these sign-outs in queue order. The list
+/// may include other sign-outs of the app.
 fn concerning(
     tables: &impl Read,
     push: &PushSets,
@@ -96,8 +96,8 @@ fn concerning(
     Ok((signing_out, items.collect::<Result<_, _>>()?))
 }
 
-/// Starts the count of the pushes that a terminal's deferred sign-out has settled, at `taken`. `None` means that the
-/// sign-out was not deferred, and deletes the count of an earlier one.
+/// Starts counting the pushes that a terminal's deferred sign-out settles, from `taken`. `None` means that
+/// the sign-out was not deferred, and deletes the count of an earlier sign-out.
 pub(crate) fn start_count(txn: &mut Txn<'_>, no: TerminalNo, taken: Option<u64>) -> Result<(), StoreError> {
     let key = keys::taken_in_steps(no);
     match taken {

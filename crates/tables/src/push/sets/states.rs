@@ -13,7 +13,6 @@ use crate::{
 };
 
 impl PushSets {
-    /// Returns those of `terminals` that are pending.
     pub(crate) fn pending_of(
         &self,
         tables: &impl Read,
@@ -27,24 +26,23 @@ impl PushSets {
         }
     }
 
-    /// Returns the terminals of `part` that are in `state`.
+    /// Returns the terminals in `state`. If the push was opened by a wave's id, returns only that wave's.
     pub(crate) fn in_state(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
         match self.part {
-            Slice::All => self.whole(tables, state),
+            Slice::All => self.all_in_state(tables, state),
             slice if state == State::Pending => self.pending_in(tables, slice),
-            slice => self.in_slice(tables, slice, &self.whole(tables, state)?),
+            slice => self.in_slice(tables, slice, &self.all_in_state(tables, state)?),
         }
     }
 
-    /// Returns all terminals in `state`, regardless of `part`.
-    pub(crate) fn whole(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
+    /// Returns the terminals in `state` in all waves, even if the push was opened by a wave's id.
+    pub(crate) fn all_in_state(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
             AudienceRow::Small(targets) => Ok(small::in_state(targets, state).into_bitmap()),
             AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.in_state(state)),
         }
     }
 
-    /// Returns the terminals that reported `what`.
     pub(crate) fn reported(&self, tables: &impl Read, what: AppReceipt) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
             AudienceRow::Small(targets) => Ok(small::reported(targets, what)),
@@ -52,7 +50,6 @@ impl PushSets {
         }
     }
 
-    /// Returns the application receipts of one terminal.
     pub(crate) fn reported_by(
         &self,
         tables: &impl Read,

@@ -21,7 +21,7 @@ use crate::{
 
 /// A cut-off, ready to be applied to many pushes.
 pub(in crate::push) struct Cut<'a> {
-    /// The number of the command that made it.
+    /// The number of the command that caused the cut-off.
     command: u64,
     pub(in crate::push) cut_off: &'a CutOff,
     pub(in crate::push) terminals: RoaringBitmap,
@@ -67,8 +67,8 @@ impl Verdict {
         if pending.is_empty() {
             return Ok(verdict);
         }
-        // A cut-off does not apply to a push whose late audience was resolved after it, because that audience selected
-        // the terminal in its new state.
+        // A cut-off does not apply to a push whose late audience was resolved after the cut-off. Such an
+        // audience has selected the terminal with its new user or session.
         let frozen_at = match push.row.release {
             Some(_) => read::<u64>(tables, &keys::frozen_at(push.id))?,
             None => None,
@@ -98,7 +98,8 @@ impl Verdict {
             };
             let is_sign_out = reason == DropReason::LoggedOut;
             let mut sent = RoaringBitmap::new();
-            // Below level 9, connections ended without a record of what they had written.
+            // For a push that was accepted below level 9, the tables do not record what ended connections
+            // have written. So every terminal is treated as if it were still connected.
             let is_unrecorded = reason != DropReason::SessionGone && !written::is_complete(tables, push.id)?;
             if is_sign_out || is_unrecorded || !taken.is_disjoint(&cut.open) {
                 let facts = match &mut facts {
@@ -109,7 +110,7 @@ impl Verdict {
                 let handed = cut.cut_off.handed.as_deref();
                 let released;
                 (released, sent) = facts.released(&taken, open, cut.cut_off.upto, handed);
-                // An unreleased push to `all` is meant for the next user just as much.
+                // An unreleased push to `all` stays pending, because it is meant for the next user too.
                 if is_sign_out && released != taken && push.is_to_all(tables)? {
                     taken = released;
                 }
@@ -159,7 +160,7 @@ fn read_personal(
     rows_read: &mut usize,
 ) -> Result<RoaringBitmap, StoreError> {
     let personal = personal::of_push(tables, push.id)?;
-    // About one row for each KiB.
+    // Count about one row for each KiB of the set.
     *rows_read += personal.len() as usize / 4_096;
     Ok(personal.into_bitmap())
 }
@@ -168,7 +169,7 @@ fn read_personal(
 struct Facts {
     /// The released terminals, by the id under which they get the push.
     waves: Vec<(PushId, RoaringBitmap)>,
-    /// Those whose session has recorded an unfinished delivery.
+    /// The terminals whose sessions have recorded an unfinished delivery.
     handed_out: RoaringBitmap,
 }
 
@@ -189,8 +190,9 @@ impl Facts {
         Ok(Self { waves, handed_out })
     }
 
-    /// Returns those of `terminals` to which the push was released under an id up to `upto`, and the subset of them
-    /// that may have received it. `open` holds the connected terminals, and `handed` what they were handed, if known.
+    /// Returns two sets: the `terminals` to which the push was released under an id up to `upto`, and the
+    /// subset that may have received it. `open` holds the connected terminals, and `handed` the pushes that
+    /// were in flight to them, if known.
     fn released(
         &self,
         terminals: &RoaringBitmap,

@@ -13,9 +13,9 @@ use crate::{
 };
 
 impl PushSets {
-    /// Withdraws the push. Pending terminals that do not have it in flight settle, as sent if an earlier connection
-    /// handed it out. The others stay pending until a receipt arrives. A push that was withdrawn before keeps its first
-    /// reason.
+    /// Withdraws the push. Terminals that have it in flight stay pending until a receipt arrives. The other
+    /// pending terminals settle now, as sent if an earlier connection may have written the push. A push that
+    /// was withdrawn before keeps its first reason.
     pub(crate) fn withdraw(
         &mut self,
         txn: &mut Txn<'_>,
@@ -32,15 +32,15 @@ impl PushSets {
         }
         txn.put(keys::withdrawn(self.id), &());
         let waves = self.waves(txn)?;
-        let handed_out = self.handed_out(txn, &waves, &self.whole(txn, State::Pending)?)?;
+        let handed_out = self.handed_out(txn, &waves, &self.all_in_state(txn, State::Pending)?)?;
         // The push cannot be in flight to a terminal to which it is not released.
         let in_flight = &self.released(txn, in_flight)?;
         self.settle(txn, &(handed_out - in_flight), State::Sent)?;
-        // The first cause wins: terminals for which the push was already replaced settle as collapsed.
+        // Terminals for which a newer push had already replaced this one settle as collapsed instead.
         self.settle(txn, &(self.replaced(txn)? - in_flight), State::Collapsed)?;
-        let left = self.whole(txn, State::Pending)? - in_flight;
+        let left = self.all_in_state(txn, State::Pending)? - in_flight;
         self.settle(txn, &left, reason.state())?;
-        let pending = self.whole(txn, State::Pending)?;
+        let pending = self.all_in_state(txn, State::Pending)?;
         self.mark_owed(txn, &waves, &pending, self.owed_value())
     }
 
@@ -58,9 +58,9 @@ impl PushSets {
         Ok(handed_out & terminals)
     }
 
-    /// Replaces the push by `by` for `terminals`. Those that are pending and do not have it in flight settle, as sent
-    /// if an earlier connection handed it out. The others are not sent it again, and stay pending until a receipt
-    /// arrives.
+    /// Replaces the push by `by` for `terminals`. Those that have it in flight are not sent it again, and
+    /// stay pending until a receipt arrives. The other pending ones settle now, as sent if an earlier
+    /// connection may have written the push.
     pub(crate) fn collapse(
         &mut self,
         txn: &mut Txn<'_>,
@@ -69,7 +69,7 @@ impl PushSets {
         in_flight: &RoaringBitmap,
     ) -> Result<(), StoreError> {
         let pending = self.pending_of(txn, terminals)? - self.taken_back(txn)?;
-        // The first cause wins: an earlier `take_back`, recall or expiry keeps its effect.
+        // An earlier `take_back`, recall or expiry takes precedence over the replacement.
         if pending.is_empty() || self.row.withdrawn.is_some() {
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl PushSets {
         self.mark_owed(txn, &waves, &held, OwedValue { withdrawn: is_small, ..owed })
     }
 
-    /// Returns the part of [`Self::collapsing`] that a newer push has replaced.
+    /// Returns the terminals in [`Self::collapsing`] for which a newer push has replaced this one.
     pub(in crate::push) fn replaced(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
         Ok(self.collapsing(tables)? - self.taken_back(tables)?)
     }

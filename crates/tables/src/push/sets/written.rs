@@ -1,9 +1,10 @@
-//! Remembers the terminals to which a connection that has ended may have written a push. Such a push stays pending, but
-//! [settles](PushSets::settle) as sent instead of any state that says that the terminal did not get it.
+//! Remembers the terminals to which an ended connection may have written a push. Such a push stays pending.
+//! But if it later expires, is recalled or is dropped, it [settles](PushSets::settle) as sent, because it may
+//! have arrived.
 //!
-//! An edge reports the exact pushes before it reports the end of the connection. If an edge cannot report them, the
-//! leader records the pushes that it had handed out. Failing that, it records the terminals and the highest push id
-//! that they may have.
+//! An edge reports the exact pushes before it reports the end of the connection. If the edge is lost, the
+//! leader records the pushes that it had handed to the edge. If the leader does not know those either, it
+//! records the terminals and the highest push id that they may have.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -24,7 +25,7 @@ impl Tables {
         self.ask(|view| is_complete(view, push))
     }
 
-    /// Returns the last push id for which [`Self::records_writes_of`] does not hold.
+    /// Returns the highest push id for which [`Self::records_writes_of`] returns `false`.
     pub fn last_without_record(&self) -> PushId {
         self.ask(|view| Ok(PushId(spans::first_indexed(view)?.0.saturating_sub(1))))
     }
@@ -35,7 +36,6 @@ pub(crate) fn is_complete(tables: &impl Read, push: PushId) -> Result<bool, Stor
     Ok(spans::first_indexed(tables)? <= push)
 }
 
-/// Records that a push may have been written to `terminals`.
 pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -> Result<(), StoreError> {
     let Some(push) = PushSets::open(txn, push)? else { return Ok(()) };
     let pending = push.pending_of(txn, &terminals.bitmap())?;
@@ -45,8 +45,8 @@ pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -
     WakeSet::Written.add(txn, push.id, &pending)
 }
 
-/// Applies `ConnectionsLost`: records that any push up to `upto` may have been written to `terminals`. Once the entry's
-/// budget is spent, the block's other rows are not tidied, so a terminal may be in several.
+/// Applies `ConnectionsLost`: records that any push up to `upto` may have been written to `terminals`. Once
+/// the entry's budget is spent, `keep_highest` is skipped, so a terminal may be in several rows of its block.
 pub(crate) fn record_lost(
     txn: &mut Txn<'_>,
     terminals: &TerminalSet,
@@ -64,9 +64,9 @@ pub(crate) fn record_lost(
     Ok(Applied::Done)
 }
 
-/// Keeps each terminal of `part` only under its highest push id, which covers the lower ones: removes it from the
-/// block's rows below `upto`, or from `part` if it is in a row at or above `upto`. Also deletes the block's rows for
-/// purged pushes. This only saves space.
+/// Saves space by keeping each terminal of `part` only in the row with its highest push id, which covers the
+/// lower ids. A terminal is removed from the block's rows below `upto`. If it is already in a row at or above
+/// `upto`, it is removed from `part` instead. Also deletes the rows that cover only purged pushes.
 fn keep_highest(
     txn: &mut Txn<'_>,
     block: u16,
@@ -130,7 +130,7 @@ pub(crate) fn among(
     if lost.is_empty() || push.row.release.is_none() {
         return Ok(lost.into_values().fold(written, |all, terminals| all | terminals));
     }
-    // A wave counts for the connections that were lost after its release.
+    // A wave can have been written only to connections that were lost after its release.
     let mut waves: Vec<_> = push.waves(txn)?.iter().copied().collect();
     waves.sort_unstable_by_key(|(wave, _)| Reverse(*wave));
     let mut later = RoaringBitmap::new();
