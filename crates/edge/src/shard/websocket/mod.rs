@@ -174,12 +174,12 @@ impl WebSocket {
         match opcode {
             Control::Ping => self.pong = Some(payload),
             Control::Close => {
-                // Echo the status code [RFC 6455, 5.5.1], but not the reason.
-                payload.truncate(2);
-                if payload.len() < 2 {
-                    payload.clear();
+                // Echo the status code [RFC 6455, 5.5.1], unless no endpoint may send it [RFC 6455, 7.4].
+                match payload.first_chunk().map(|code| CloseCode::from(u16::from_be_bytes(*code))) {
+                    Some(code) if code.is_allowed() => self.close(code),
+                    None if payload.is_empty() => self.close_with(&[]),
+                    _ => self.close(CloseCode::Protocol),
                 }
-                self.close_with(&payload);
                 self.has_ended = true;
             }
             Control::Pong | Control::Reserved(_) => {}

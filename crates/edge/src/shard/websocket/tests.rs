@@ -203,6 +203,15 @@ fn a_close_frame_is_echoed_with_its_code_and_ends_the_stream() {
 }
 
 #[test]
+fn a_close_frame_with_a_forbidden_or_truncated_code_is_answered_with_a_protocol_error() {
+    for code in [&1005_u16.to_be_bytes()[..], &999_u16.to_be_bytes(), &5000_u16.to_be_bytes(), &[3]] {
+        let mut socket = WebSocket::new(FRAME_LEN_MAX);
+        decode(&mut socket, &frame(0x88, code), 100).expect("a frame");
+        assert_eq!(flushed(&mut socket), [0x88, 2, 0x03, 0xEA], "{code:?}");
+    }
+}
+
+#[test]
 fn only_the_last_of_many_pings_is_answered_while_the_socket_takes_nothing() {
     let mut socket = WebSocket::new(FRAME_LEN_MAX);
     for ping in 0..100u8 {
