@@ -138,12 +138,15 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces dropped messages without status. The event blames a slow reader, which is the usual cause.
+    /// Traces dropped messages without status. The session does not report which cause applied.
     #[cold]
-    pub(super) fn trace_too_slow(&self, slot: u32, dropped: u64) {
+    pub(super) fn trace_dropped(&self, slot: u32, dropped: u64) {
         if let Some(about) = self.about(slot) {
             self.shared.live_traces.tell(about, "dropped", || {
-                format!("{dropped} QoS 0 messages: the terminal reads too slowly")
+                format!(
+                    "{dropped} QoS 0 messages: the terminal reads too slowly, or the messages have expired, \
+                     are too large for the terminal or are forbidden to it"
+                )
             });
         }
     }

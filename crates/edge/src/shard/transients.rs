@@ -165,7 +165,7 @@ impl<T: Transport> Shard<T> {
         self.count_for_app(slot, AppEvent::Drop, dropped);
         self.stats.publishes_dropped += dropped;
         if self.is_traced {
-            self.trace_too_slow(slot, dropped);
+            self.trace_dropped(slot, dropped);
         }
     }
 
