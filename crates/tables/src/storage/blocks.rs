@@ -112,8 +112,12 @@ impl BlockSets {
         }
     }
 
-    /// Returns the set of a state in its stored form, which contains every terminal that ever reached the state.
+    /// Returns the set of a state or an application receipt as it is stored. The stored set of a state contains
+    /// every terminal that ever reached the state.
     pub(super) fn stored(&self, code: u8) -> Option<RoaringBitmap> {
+        if let Some(what) = app_receipt(code) {
+            return Some(self.reported(what).clone());
+        }
         let set = self.settled.get(&code)?;
         Some(if code == State::Sent.code() { set | &self.late } else { set.clone() })
     }
@@ -190,6 +194,17 @@ mod tests {
         assert_eq!(blocks.iter().map(|(block, _)| *block).collect::<Vec<_>>(), [0, 1, 3, 0xffff]);
         assert!(blocks.iter().all(|(block, part)| part.iter().all(|no| (no >> 16) as u16 == *block)));
         assert_eq!(blocks.into_iter().fold(RoaringBitmap::new(), |all, (_, part)| all | part), set);
+    }
+
+    #[test]
+    fn the_set_of_an_application_receipt_can_be_written_whole() {
+        let mut block = BlockSets::new((0..10).collect(), RoaringBitmap::new());
+        let [displayed, opened] = AppReceipt::ALL;
+        block.report(&(0..3).collect(), displayed);
+        block.report(&(3..20).collect(), displayed);
+        block.report(&(0..1).collect(), opened);
+        assert_eq!(block.stored(displayed.code()), Some((0..10).collect()));
+        assert_eq!(block.stored(opened.code()), Some((0..1).collect()));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! against 2.8 with one row per receipt).
 //!
 //! A read must merge all unflushed operands: counting a push's terminals took 195 ms over many operands,
-//! against 8 ms over at most 64. So about one change in 64 writes the whole set of a delivery state, which
+//! against 8 ms over at most 64. So about one change in 64 writes the whole set, which
 //! makes the earlier operands obsolete. RocksDB's `max_successive_merges` would cost two thirds of apply's
 //! time instead, because past that bound every write reads all operands.
 //!

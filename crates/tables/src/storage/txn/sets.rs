@@ -22,12 +22,10 @@ use crate::storage::{
     keys::{self, Key},
 };
 
-/// About one in this many changes to the set of a delivery state writes the whole set instead of a merge
-/// operand, so that a read has few operands to merge. Debug builds use a small value, so that tests cover
-/// both paths.
+/// About one in this many changes to a set writes the whole set instead of a merge operand, so that a read
+/// has few operands to merge. Debug builds use a small value, so that tests cover both paths.
 ///
-/// Two kinds of change always write an operand, at most one per terminal: `settle_unread`, which does not
-/// have the whole set, and application receipts.
+/// `settle_unread` does not have the whole set, so it always writes an operand.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
 /// For each block of a push, the terminals that were moved to each state, in order.
@@ -153,7 +151,7 @@ pub(super) fn read_block(
 }
 
 /// Returns the whole set under `key` if it should be written instead of a merge operand. A hash of the key
-/// and the log index picks about one change in [`WHOLE_SET_OF`]. Only the sets of delivery states in `blocks`
+/// and the log index picks about one change in [`WHOLE_SET_OF`]. Only the sets in `blocks`
 /// qualify. The choice affects neither the stored set nor the digest.
 pub(super) fn whole_set(
     blocks: &RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
