@@ -191,6 +191,8 @@ pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError
     if let Some(mut logins) = txn.read::<Logins>(&keys::logins())? {
         keep_apps(&mut logins, |other| other != app);
         txn.put(keys::logins(), &logins);
+        // The cache is keyed by the change count, which stays the same here.
+        txn.memory.logins = None;
     }
     Ok(())
 }
