@@ -150,3 +150,44 @@ fn a_client_of_an_older_edge_is_disconnected_at_its_registration_or_when_the_edg
         assert!(online(&mut w).is_empty());
     }
 }
+
+#[test]
+fn of_two_connections_of_a_newly_registered_client_the_newer_wins_whichever_edge_is_older_or_resumes_first() {
+    for (first_level, second_level) in [(Level::V0_3, Level::NEWEST), (Level::NEWEST, Level::V0_3)] {
+        for order in [[0, 1], [1, 0]] {
+            let (mut w, _) = with_edge();
+            let edges = [(2, first_level), (3, second_level)];
+            // The first edge loses its link, so it does not learn of the takeover.
+            let clients = edges.map(|(edge, level)| {
+                let link = w.link_edge_at(edge, level);
+                let client = w.connect(link, w.bind("tv-1"));
+                if edge == 2 {
+                    w.event(Event::LinkClosed(link));
+                }
+                client
+            });
+            w.commit_unseen(Command::own(registration(&["tv-1"])));
+            w.change_leader();
+            let no = w.tables.terminal_no(APP, &terminal("tv-1")).expect("a number");
+            let links = [LinkId(290), LinkId(390)];
+            for index in order {
+                let (link, (edge, level)) = (links[index], edges[index]);
+                w.hello_at(link, edge, level);
+                let report = clients[index].report(PushId(0), false);
+                w.event(Event::Control(link, EdgeControl::Bindings(vec![report])));
+                w.event(Event::Control(link, EdgeControl::ResumeDone));
+            }
+
+            let is_closed = [0, 1].map(|index| {
+                controls(&w.take(links[index])).iter().any(
+                    |frame| matches!(frame, LeaderControl::Unbind { epoch, .. } if *epoch == clients[index].bound.epoch),
+                )
+            });
+            let case = format!("the newer connection at {second_level:?}, resumed in the order {order:?}");
+            // An older edge cannot be sent the number, so even the newer connection must be made again there.
+            let must_reconnect = second_level == Level::V0_3;
+            assert_eq!(is_closed, [true, must_reconnect], "{case}");
+            assert_eq!(w.leader.roster.is_bound(no), !must_reconnect, "{case}");
+        }
+    }
+}
