@@ -263,12 +263,17 @@ have_peer() { PATH=$PATH:/usr/sbin:$cache/peers/bin command -v "$1" >/dev/null; 
 # Whether this release of the distribution has the package.
 is_offered() { [ -n "$(apt-cache madison "$1" 2>/dev/null)" ]; }
 
-# Not --locked: the version of `metrics` that it names does not compile with current Rust.
-install_rumqttd() {
+# The crate's lock file names a version of `metrics` that does not compile with current Rust, and `cargo install` has no
+# option to ignore that file. So this installs a copy of the source, with a newer `metrics`.
+install_rumqttd() (
   say "compiling rumqttd $rumqttd_version into $cache/peers, once on this machine: some minutes"
+  work=$(mktemp -d) && trap 'rm -rf "$work"' EXIT && cd "$work" || exit
+  cargo info --quiet rumqttd@$rumqttd_version >/dev/null || exit
+  crates=("${CARGO_HOME:-$HOME/.cargo}"/registry/cache/*/rumqttd-$rumqttd_version.crate)
+  tar --extract --strip-components 1 --file "${crates[0]}" && cargo update --quiet metrics || exit
   CARGO_PROFILE_RELEASE_LTO=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 env -u CARGO_TARGET_DIR \
-    cargo install --quiet rumqttd --version $rumqttd_version --no-default-features --root "$cache/peers"
-}
+    cargo install --quiet --path . --no-default-features --root "$cache/peers"
+)
 
 # A broker that cannot be had is no error: the rows of `make bench` say that it is not installed.
 ensure_bench() {
