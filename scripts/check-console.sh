@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Checks the console: format, types, unit tests, that what is generated is fresh, and a browser against a real cluster.
+# Checks the console: format, types, unit tests, that the committed build is fresh, and a browser against a real cluster.
 #
 #   CARILLON=PROGRAM scripts/check-console.sh            changes nothing that git knows
-#   CARILLON=PROGRAM scripts/check-console.sh --update   first writes the types of the API and console/dist anew
+#   CARILLON=PROGRAM scripts/check-console.sh --update   first writes console/dist anew
 #   CARILLON=PROGRAM scripts/check-console.sh --quick    leaves out the browser
 #
 # The browser gets the pages that the program serves. With --update, or CONSOLE_FROM_DIST=1, it gets console/dist.
@@ -26,7 +26,7 @@ PATH=$PWD/node_modules/.bin:$PATH
 work=$(mktemp -d)
 clean_up() {
   ../scripts/cluster.sh down --dir "$work/cluster" >/dev/null || true
-  rm -rf "$work/cluster" "$work/dist" "$work/openapi.json" "$work/schema.d.ts"
+  rm -rf "$work/cluster" "$work/dist" "$work/openapi.json"
   # What a failed browser test has left stays.
   rmdir "$work" 2>/dev/null || true
 }
@@ -40,7 +40,7 @@ fi
 
 # These checks come first, because even an idle cluster uses CPU.
 vite build --logLevel warn --outDir "$work/dist" --emptyOutDir
-if $update; then cp "$work"/dist/* dist/; else tsc; fi
+if $update; then cp "$work"/dist/* dist/; fi
 diff -rq "$work/dist" dist || fail "console/dist is not what the sources build: run 'npm run build' in console"
 prettier --log-level warn --check .
 vitest run --reporter dot
@@ -48,10 +48,8 @@ vitest run --reporter dot
 ../scripts/cluster.sh up --dir "$work/cluster" ${CONSOLE_BASE_PORT:+--base-port "$CONSOLE_BASE_PORT"} >/dev/null
 curl -sSf --noproxy '*' --cacert "$work/cluster/certs/ca.pem" --connect-to "carillon:443:$(jq -r '.nodes[0].api' "$work/cluster/cluster.json")" \
   -o "$work/openapi.json" https://carillon/openapi.json
-openapi-typescript "$work/openapi.json" >"$work/schema.d.ts"
-if $update; then cp "$work/schema.d.ts" src/api/; fi
-cmp -s "$work/schema.d.ts" src/api/schema.d.ts || fail "the API has changed: run scripts/check-console.sh --update"
-if $update; then tsc; fi
+openapi-typescript "$work/openapi.json" >src/api/schema.d.ts
+tsc
 if [ "${1:-}" = --quick ]; then exit; fi
 
 CONSOLE_CLUSTER=$work/cluster playwright test --output "$work/browser"
