@@ -183,7 +183,7 @@ impl Scene {
     async fn ready(&self) -> Option<()> {
         self.leader().await?;
         for node in self.cluster.nodes.iter().filter(|node| node.is_running()) {
-            node.page("/readyz").await.ok().filter(|page| page.starts_with("HTTP/1.1 200"))?;
+            node.is_ready().await.then_some(())?;
         }
         Some(())
     }

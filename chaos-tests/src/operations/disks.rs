@@ -83,7 +83,7 @@ async fn wait_handed_over(run: &mut Run, id: u64, ballast: &Path, reserve: u64) 
             fallocate(&file, FallocateFlags::empty(), file.metadata()?.len(), excess)
                 .context("fill the disk")?;
         }
-        let is_ready = run.cluster.node(id).page("/readyz").await?.starts_with("HTTP/1.1 200");
+        let is_ready = run.cluster.node(id).get("/readyz").await?.status() == 200;
         let leader = run.api.leader().await?;
         if leader != id && !is_ready {
             return Ok(leader);

@@ -52,9 +52,9 @@ async fn lose_on_node_1(cluster: &mut Cluster, lose: impl FnOnce(&Path)) -> u64 
         cluster.node(id).start().unwrap();
     }
     until("node 2 waits for node 3", async || {
-        let page = cluster.nodes[1].page("/readyz").await.unwrap_or_default();
-        assert!(!page.starts_with("HTTP/1.1 200"), "nodes 1 and 2 elected a leader that lacks the push");
-        page.contains("node 3 at")
+        let Ok(page) = cluster.nodes[1].get("/readyz").await else { return false };
+        assert_ne!(page.status(), 200, "nodes 1 and 2 elected a leader that lacks the push");
+        page.text().contains("node 3 at")
     })
     .await;
     push
@@ -101,7 +101,7 @@ async fn the_emptied_founder_of_a_cluster_that_grew_never_leads_alone() {
     let founder = &cluster.nodes[0];
     until("the founder is ready", async || {
         let leads = founder.metric(IS_LEADER).await.is_ok_and(|leads| leads > 0.0);
-        let is_ready = founder.page("/readyz").await.is_ok_and(|page| page.starts_with("HTTP/1.1 200"));
+        let is_ready = founder.is_ready().await;
         assert!(is_ready || !leads, "the founder elected itself");
         is_ready
     })

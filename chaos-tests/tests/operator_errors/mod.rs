@@ -74,7 +74,7 @@ async fn as_operator(dir: &Path, at: &Node, arguments: &[&str]) -> (i32, String)
 /// Waits until it gives this reason.
 async fn is_unready(node: &Node, why: &str) {
     until(why, async || {
-        node.page("/readyz").await.is_ok_and(|page| page.starts_with("HTTP/1.1 503") && page.contains(why))
+        node.get("/readyz").await.is_ok_and(|page| page.status() == 503 && page.text().contains(why))
     })
     .await;
 }

@@ -55,10 +55,9 @@ async fn a_leader_that_is_cut_off_says_so_and_leads_again_when_a_majority_is_bac
     let alone = cluster.node(leader);
     until("it does not call itself the leader", async || alone.metric(IS_LEADER).await.unwrap() == 0.0).await;
     until("it is not ready", async || {
-        let page = alone.page("/readyz").await.unwrap();
-        page.starts_with("HTTP/1.1 503")
-            && page.contains("leader: no leader is known")
-            && page.contains("link: ")
+        let page = alone.get("/readyz").await.unwrap();
+        page.status() == 503
+            && ["leader: no leader is known", "link: "].iter().all(|why| page.text().contains(why))
     })
     .await;
     for id in &others {
@@ -95,8 +94,8 @@ async fn a_removed_control_node_that_still_runs_says_so() {
     let cluster = Cluster::start(&dir, 3, 0).await.unwrap();
     cluster.operate(&find_binary().unwrap(), &["remove", "3"]).await.unwrap();
     until("it says that it was removed", async || {
-        let page = cluster.nodes[2].page("/readyz").await.unwrap();
-        page.starts_with("HTTP/1.1 503") && page.contains("leader: node 3 was removed from the cluster")
+        let page = cluster.nodes[2].get("/readyz").await.unwrap();
+        page.status() == 503 && page.text().contains("leader: node 3 was removed from the cluster")
     })
     .await;
     end(cluster, dir).await;

@@ -96,8 +96,8 @@ async fn the_lead_goes_to_the_voter_with_room_and_a_cluster_without_room_still_d
     restart(cluster.node(3)).await;
     until("the leader stays ready, and says what is wrong", async || {
         let Ok(leader) = back_end.leader().await else { return false };
-        let page = cluster.nodes[leader as usize - 1].page("/readyz").await.unwrap_or_default();
-        page.starts_with("HTTP/1.1 200") && page.contains("no voter with free space")
+        let page = cluster.nodes[leader as usize - 1].get("/readyz").await;
+        page.is_ok_and(|page| page.status() == 200 && page.text().contains("no voter with free space"))
     })
     .await;
     let refused = back_end.push(push_to("terminal:away", "refused")).await.unwrap_err();

@@ -33,7 +33,7 @@ pub(super) async fn prepare(dir: &Path) -> Result<Cluster> {
 async fn start(node: &mut Node) -> Result<Duration> {
     let began = Instant::now();
     node.start()?;
-    while !node.page("/readyz").await.is_ok_and(|page| page.starts_with("HTTP/1.1 200")) {
+    while !node.is_ready().await {
         let may_wait = node.ended_by_itself().is_none() && began.elapsed() < READY_LIMIT;
         ensure!(may_wait, "node {} is not ready; its log:\n{}", node.id, node.log()?);
         sleep(Duration::from_millis(5)).await;

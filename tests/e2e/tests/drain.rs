@@ -80,8 +80,8 @@ fn a_drained_leader_gives_up_its_terminals_and_the_lead_and_stays_drained_throug
     let drained = site.ok(&["cluster", "drain", &name, "--json"]);
     assert_eq!((text(&drained, "state"), number(&drained, "terminals")), ("drained".to_owned(), 0));
     assert_ne!(site.leader(), node);
-    let page = site.page(node, "/readyz");
-    assert!(page.starts_with("HTTP/1.1 503") && page.contains("drain: drained"));
+    let (status, page) = site.readiness(node);
+    assert!(status == 503 && page.contains("drain: drained"));
     let named: BTreeSet<_> = others.iter_mut().map(sent_to).collect();
     assert_eq!(named, (1..=EDGE).filter(|id| *id != node).map(|id| site.mqtt(id)).collect());
     old.is_closed();
@@ -94,8 +94,8 @@ fn a_drained_leader_gives_up_its_terminals_and_the_lead_and_stays_drained_throug
     site.stop(node);
     site.launch(node);
     eventually("it is drained again", || {
-        let answer = site.page(node, "/readyz");
-        assert!(!answer.starts_with("HTTP/1.1 200"), "a drained node was ready");
+        let (status, answer) = site.readiness(node);
+        assert_ne!(status, 200, "a drained node was ready");
         answer.contains("drain: drained") && !answer.contains("link:")
     });
     assert_eq!(Client::ask(here, &Connect::new(V311, "new")).1.reason, SERVER_UNAVAILABLE_V311);
@@ -120,7 +120,7 @@ fn the_last_edge_is_not_drained_and_a_drained_one_serves_while_it_is_the_last() 
     assert!(refusal.contains("node 2 is the last edge that takes terminals: start another"), "{refusal}");
 
     site.kill(2);
-    eventually("the drained node is ready", || site.page(1, "/readyz").starts_with("HTTP/1.1 200"));
+    eventually("the drained node is ready", || site.readiness(1).0 == 200);
     let mut client = Client::open(site.mqtt(1), V5);
     site.launch(2);
     assert_eq!(sent_to(&mut client), site.mqtt(2));

@@ -505,20 +505,25 @@ key = "{own}/node.key"
         Ok(())
     }
 
-    /// Returns the status line and the body of the response for `path`.
+    /// Returns the body of the response for `path`.
     pub async fn page(&self, path: &str) -> Result<String> {
-        let response = self.get(path).await?;
-        Ok(format!("HTTP/1.1 {}\r\n\r\n{}", response.status(), response.text()))
+        Ok(self.get(path).await?.text())
     }
 
-    async fn get(&self, path: &str) -> Result<Response> {
+    /// Returns whether `/readyz` responds with 200.
+    pub async fn is_ready(&self) -> bool {
+        self.get("/readyz").await.is_ok_and(|response| response.status() == 200)
+    }
+
+    /// Sends a GET request to the health listener.
+    pub async fn get(&self, path: &str) -> Result<Response> {
         // The client's state would make every caller's future large.
         Box::pin(Request::new(&format!("GET {path}")).send(self.at(self.ports.http), None)).await
     }
 
     /// Returns the value of a series (a name with its labels) in `/metrics`, or 0 if it is absent.
     pub async fn metric(&self, series: &str) -> Result<f64> {
-        let page = self.get("/metrics").await?.text();
+        let page = self.page("/metrics").await?;
         let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         value.map_or(Ok(0.0), |value| value.trim().parse().context("a metric's value is not a number"))
     }

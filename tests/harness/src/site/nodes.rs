@@ -66,6 +66,11 @@ impl Site {
         block_on(self.node(id).page(path)).unwrap_or_default()
     }
 
+    /// Returns the status and the body of `/readyz`, or 0 and no text if the node does not respond.
+    pub fn readiness(&self, id: u64) -> (u16, String) {
+        block_on(self.node(id).get("/readyz")).map(|page| (page.status(), page.text())).unwrap_or_default()
+    }
+
     /// Returns the value of a series (a name with its labels), if `/metrics` has it.
     pub fn metric(&self, id: u64, series: &str) -> Option<f64> {
         self.page(id, "/metrics")
