@@ -90,7 +90,7 @@ pub(crate) async fn run(args: &BackupArgs) -> Result<()> {
     Ok(())
 }
 
-fn micros(value: f64) -> Value {
+fn micros(value: f64) -> Value<'static> {
     Value(value, "µs")
 }
 

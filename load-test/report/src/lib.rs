@@ -12,21 +12,21 @@ use anyhow::{Result, ensure};
 
 /// A number and its unit, which [`number::measured`] scales for display.
 #[derive(Clone, Copy, Debug)]
-pub struct Value(pub f64, pub &'static str);
+pub struct Value<'unit>(pub f64, pub &'unit str);
 
-impl Value {
+impl Value<'_> {
     pub fn bytes(len: u64) -> Self {
         Self(len as f64 / 1024.0, "KiB")
     }
 }
 
-impl From<Duration> for Value {
+impl From<Duration> for Value<'_> {
     fn from(time: Duration) -> Self {
         Self(time.as_secs_f64() * 1e6, "µs")
     }
 }
 
-impl From<u64> for Value {
+impl From<u64> for Value<'_> {
     fn from(count: u64) -> Self {
         Self(count as f64, "")
     }
@@ -68,18 +68,18 @@ impl Report {
     }
 
     /// Adds a row that has no target.
-    pub fn add<V: Into<Value>>(&mut self, what: &str, values: impl IntoIterator<Item = V>) {
+    pub fn add<'unit, V: Into<Value<'unit>>>(&mut self, what: &str, values: impl IntoIterator<Item = V>) {
         self.row(what, &values.into_iter().map(V::into).collect::<Vec<_>>(), "");
     }
 
     /// Adds a row with a target and the verdict.
-    pub fn check<V: Into<Value>>(
+    pub fn check<'unit, V: Into<Value<'unit>>>(
         &mut self,
         what: &str,
         values: impl IntoIterator<Item = V>,
         target: Target<V>,
     ) {
-        let values: Vec<Value> = values.into_iter().map(V::into).collect();
+        let values: Vec<Value<'_>> = values.into_iter().map(V::into).collect();
         let (words, is_within, Value(bound, unit)): (_, fn(&f64, &f64) -> bool, _) = match target {
             Target::AtMost(bound) => ("at most", f64::le, bound.into()),
             Target::AtLeast(bound) => ("at least", f64::ge, bound.into()),
@@ -90,7 +90,7 @@ impl Report {
         self.row(what, &values, &verdict(&target, Some(is_met)));
     }
 
-    fn row(&mut self, what: &str, values: &[Value], verdict: &str) {
+    fn row(&mut self, what: &str, values: &[Value<'_>], verdict: &str) {
         if !std::mem::replace(&mut self.has_table, true) {
             println!("\n| {:72} | {:>24} | target |\n| --- | --- | --- |", "", "measured");
             self.page += "\n| | measured |\n| --- | --- |\n";

@@ -35,7 +35,7 @@ impl Cost {
     }
 
     /// Returns how many of `count` items are done per CPU-second of this thread.
-    pub(super) fn rate(&self, count: u32) -> Value {
+    pub(super) fn rate(&self, count: u32) -> Value<'static> {
         Value(f64::from(count) / self.cpu.as_secs_f64().max(1e-9), "/s")
     }
 }
