@@ -73,15 +73,17 @@ pub(super) async fn run(args: &DrainArgs) -> Result<Outcome> {
     source.borrow_mut().begin(DRAIN_S_MAX, Some(load.rate.unwrap_or(RATE)));
     let pushing = calls::push(&source, &api, Calls::Unary { in_flight: IN_FLIGHT.min(args.clients) });
     let work = async { tokio::try_join!(pushing, drain(&api, &drained, &source)) };
-    let (((), moved_s), mut tally) = run.hold_during(true, work).await?;
+    let result = run.hold_during(true, work).await;
+    // A drain outlives this process, so end it even after an error.
+    for node in &drained {
+        api.undrain(node.id).await?;
+    }
+    let (((), moved_s), mut tally) = result?;
     let sent = source.borrow().sent();
     tally.add_step(&run.step(Step::Drain { sent, patience_s: PATIENCE_S }).await?);
     // A drain is meant to end these connections, so they must not cause a warning.
     let left: u64 = std::mem::take(&mut tally.lost).values().sum();
     let tally = run.measured(tally, &before).tally;
-    for node in &drained {
-        api.undrain(node.id).await?;
-    }
     run.forget(GroupName::Subscribers).await?;
 
     let mut found = Findings::default();

@@ -135,7 +135,7 @@ impl Client {
                 Ok(Ok((StatusCode::OK, body))) => return Ok(body),
                 Ok(Ok((status, body))) => {
                     let error = anyhow!("{status}: {}", String::from_utf8_lossy(&body));
-                    if !status.is_server_error() {
+                    if !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS {
                         return Err(error.context(format!("{} refused POST {path}", self.address())));
                     }
                     error
