@@ -1,5 +1,5 @@
 //! Formats the results as Markdown: rounded figures for the benchmark page, and the full results for the output of `make
-//! bench`. The full results add aims, verdicts, commands, warnings and the profiles recorded in `profiles.md`.
+//! bench`. The full results add aims, verdicts, commands and the profiles recorded in `profiles.md`.
 
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
 
@@ -30,23 +30,22 @@ pub(super) enum Reader {
     Developer,
 }
 
-/// Returns the tables of figures, and the names of the rows that had warnings.
+/// Returns the tables of figures, and the warnings of their runs.
 pub(super) fn summary(all: &[RowResults], conditions: &str, reader: Reader) -> String {
     let (alone, compared): (Vec<_>, Vec<_>) = all.iter().partition(|results| results.row.peers.is_empty());
-    let is_of_harness = |warning: &str| warning.starts_with(HARNESS_WAS_BUSY);
     [
         format!("{conditions}\n"),
         table(&["row", "figure", "Carillon", "released", "others"], &compared, reader),
         table(&["row", "figure", "Carillon", "released"], &alone, reader),
-        rows_that_warned(all, "The load generator limited the rate in", is_of_harness),
-        rows_that_warned(all, "There were other warnings in", |warning| !is_of_harness(warning)),
+        rows_limited_by_the_generator(all),
+        other_warnings(all),
     ]
     .concat()
 }
 
-/// Returns the command of each row, the warnings of single runs, and the recorded profiles.
+/// Returns the command of each row, and the recorded profiles.
 pub(super) fn details(all: &[RowResults]) -> String {
-    format!("{}{}\n{PROFILES}", commands(all), warnings(all))
+    format!("{}\n{PROFILES}", commands(all))
 }
 
 /// Fails if the document lacks its marks, so that no run is wasted.
@@ -129,11 +128,19 @@ fn verdict(Judged { aim, met, without }: &Judged) -> String {
     bench_report::verdict(aim, *met) + if met.is_some() { &without } else { "" }
 }
 
-fn rows_that_warned(all: &[RowResults], opening: &str, counts: impl Fn(&str) -> bool) -> String {
+fn is_about_the_generator(warning: &str) -> bool {
+    warning.starts_with(HARNESS_WAS_BUSY)
+}
+
+fn rows_limited_by_the_generator(all: &[RowResults]) -> String {
     let warned =
-        |found: &&RowResults| found.all().flat_map(|run| &run.warnings).any(|warning| counts(warning));
+        |found: &&RowResults| found.all().flat_map(|run| &run.warnings).any(|it| is_about_the_generator(it));
     let names: Vec<_> = all.iter().filter(warned).map(|found| format!("`{}`", found.row.name)).collect();
-    if names.is_empty() { String::new() } else { format!("\n{opening} {}.\n", names.join(", ")) }
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("\nThe load generator limited the rate in {}.\n", names.join(", "))
+    }
 }
 
 fn commands(all: &[RowResults]) -> String {
@@ -154,19 +161,19 @@ pub(super) fn command(row: &Row) -> String {
     format!("make bench ONLY={:<16} # carillon-load {}", row.name, row.scenario)
 }
 
-fn warnings(all: &[RowResults]) -> String {
+fn other_warnings(all: &[RowResults]) -> String {
     let mut lines = BTreeSet::new();
     for found in all {
         for outcome in found.all() {
-            let of = |warning: &String| format!("- {}, {}: {warning}", found.row.name, outcome.broker);
-            lines.extend(outcome.warnings.iter().map(of));
+            let of = |warning: &String| format!("- `{}`, {}: {warning}", found.row.name, outcome.broker);
+            lines.extend(outcome.warnings.iter().filter(|it| !is_about_the_generator(it)).map(of));
         }
     }
     if lines.is_empty() {
         return String::new();
     }
     let lines: Vec<String> = lines.into_iter().collect();
-    format!("\n### Warnings\n\n{}\n", lines.join("\n"))
+    format!("\nWarnings of single rounds:\n\n{}\n", lines.join("\n"))
 }
 
 pub(super) fn cell(text: Option<String>) -> String {
@@ -222,16 +229,15 @@ mod tests {
     }
 
     #[test]
-    fn every_figure_has_its_command_and_every_doubt_is_told() {
+    fn every_figure_has_its_command() {
         let text = details(&results());
         assert!(text.contains("make bench ONLY=fanout "), "{text}");
-        assert!(text.contains("- fanout, Carillon: 3 messages were lost"), "{text}");
     }
 
     #[test]
-    fn the_summary_names_rows_that_warned_and_leaves_out_the_details() {
-        let text = summary(&results(), "Here.", Reader::Developer);
-        assert!(text.ends_with("|\n\nThere were other warnings in `fanout`.\n"), "{text}");
+    fn the_documentation_quotes_the_warnings() {
+        let text = summary(&results(), "Here.", Reader::Documentation);
+        assert!(text.ends_with("- `fanout`, Carillon: 3 messages were lost\n"), "{text}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! machine affects all of them alike.
 
 mod capacity;
+mod chart;
 mod contestants;
 mod document;
 mod machine;
@@ -48,7 +49,7 @@ const QUICK_SECONDS: f64 = 3.0;
 /// The arguments of `carillon-load bench`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct BenchArgs {
-    /// Also write the rounded figures into this Markdown file, between its marks
+    /// Also write the rounded figures into this Markdown file, between its marks, and a chart of them beside it
     #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "with"])]
     docs: Option<PathBuf>,
     /// Measure only these rows
@@ -129,7 +130,9 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
     fs::write(&results, &whole).with_context(|| format!("write {}", results.display()))?;
     if let Some(path) = &args.docs {
         document::write(path, &document::summary(&all, &conditions, Reader::Documentation), &capacity)?;
-        say(format!("\nwritten to {}", path.display()))?;
+        let chart = path.with_extension("svg");
+        fs::write(&chart, chart::svg(&all)).with_context(|| format!("write {}", chart.display()))?;
+        say(format!("\nwritten to {} and {}", path.display(), chart.display()))?;
     }
     say(format!("\n{whole}"))?;
     say(format!(

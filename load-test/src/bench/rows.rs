@@ -122,7 +122,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "fanout-late",
-        about: "as `fanout`, 256 outstanding, late readers",
+        about: "fan-out 1 → 1000, QoS 0, 256 outstanding, late readers",
         scenario: "fanout --subscribers 1000 --outstanding 256 --read-delay-us 2000",
         limit: Some("limit --subscribers 1000 --outstanding 256 --read-delay-us 2000 --coalesce 64"),
         measures: &[Measure { aims: &[Aim::BestPeer(2.2), Aim::Limit(0.75)], ..PER_CPU_SECOND }],

@@ -10,7 +10,7 @@ mod page;
 mod plots;
 mod spread;
 mod table;
-mod text;
+pub(crate) mod text;
 
 use std::{
     fs,

@@ -1,7 +1,7 @@
 //! Escapes text for HTML.
 
 /// The result is safe both between tags and in quoted attributes.
-pub(super) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {
