@@ -41,6 +41,9 @@ fn the_api_and_the_health_checks_follow_a_change_without_a_restart() {
     site.ok(push);
     site.ok("cluster settings --ttl-max 2d");
     site.refuses(push, "push.ttl_max");
+    for name in ["ttl-default", "ttl_default", "push.ttl_default"] {
+        site.refuses(&format!("cluster settings --reset {name}"), "set one with --ttl-default");
+    }
     site.ok("cluster settings --reset push.ttl_max");
     site.ok(push);
 

@@ -21,6 +21,10 @@ use crate::{
     config::{parse_duration, parse_size, print_duration, print_size},
 };
 
+/// The options below that have a field of their own in the API, which cannot be unset.
+const ALWAYS_SET: [&str; 6] =
+    ["owed-per-terminal-max", "ttl-default", "publish-ttl", "retained-max", "retained-bytes-max", "strict-apps"];
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SettingsArgs {
     /// Maximum number of pushes queued for one terminal; further pushes are dropped as over-quota
@@ -41,7 +45,7 @@ pub(in crate::cli) struct SettingsArgs {
     /// Whether new apps start with `--alias-change logout` and `--unknown-ids refuse`
     #[arg(long, value_name = "BOOL")]
     pub strict_apps: Option<bool>,
-    /// Forget the value of a setting, given by its option's name or its key; repeatable
+    /// Forget the value of a setting that a node can override, given by its option's name or its key; repeatable
     ///
     /// If the nodes' own configurations still set the key, the cluster adopts their value again.
     #[arg(long, value_name = "SETTING")]
@@ -120,6 +124,12 @@ fn enforces_certificates(settings: &admin::ClusterSettings) -> bool {
 
 impl SettingsArgs {
     fn into_proto(self) -> Result<admin::ClusterSettings, Failure> {
+        let mut reset = self.reset.iter().map(|name| setting_options::name_of(name));
+        if let Some(name) = reset.find(|name| ALWAYS_SET.contains(&name.as_str())) {
+            return Err(Failure::Refused(format!(
+                "{name} cannot be reset, because the cluster always stores a value for it: set one with --{name}"
+            )));
+        }
         let ms = |ttl: Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         Ok(admin::ClusterSettings {
             owed_per_terminal_max: self.owed_per_terminal_max,
