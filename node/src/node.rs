@@ -35,7 +35,7 @@ use anyhow::Context as _;
 use edge::EdgeHandle;
 use net::{
     Certificates, Endpoint, Roles,
-    level::ToldLevel,
+    level::ReportedLevel,
     quic::Alpn,
     tls::{PublicSlot, Reload},
     tokens::Keyring,
@@ -282,7 +282,7 @@ impl Node {
         let roles = roles(&config);
         let mut base = Base::start(config, &certificates, mode, threads).await?;
         let api_keyring = Keyring::default();
-        let level = ToldLevel::default();
+        let level = ReportedLevel::default();
         let mut control = match roles.control {
             true => Some(Control::start(&mut base, api_keyring.clone()).await?),
             false => None,

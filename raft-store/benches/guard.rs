@@ -44,7 +44,7 @@ const BATCHES: u32 = 10;
 const OWED_TAG: u8 = 0x58;
 
 const EDGE: NodeId = NodeId(1);
-const LIFE: Incarnation = Incarnation(1);
+const INCARNATION: Incarnation = Incarnation(1);
 /// The same in every run.
 const AT_MS: u64 = 1_000_000;
 
@@ -283,7 +283,7 @@ impl Store {
         let (tables, machine) =
             tables::open(directory.path(), TablesOptions::default()).expect("open tables");
         let mut store = Self { tables, machine, _directory: directory };
-        let started = CommandBody::EdgeStarted { edge: EDGE, incarnation: LIFE };
+        let started = CommandBody::EdgeStarted { edge: EDGE, incarnation: INCARNATION };
         store.apply(&entry(vec![Command::own(started)]));
         let new: Vec<_> =
             (1..=terminals).map(|no| NewTerminal { id: id(no), tags: None, alias: None }).collect();
@@ -349,7 +349,7 @@ fn receipts_of(pushes: &[PushId]) -> Vec<Vec<u8>> {
 
 /// What the edge reports in its batch number `seq`.
 fn record(seq: u64, receipts: &[Receipt]) -> Vec<u8> {
-    let origin = Some(Origin { edge: EDGE, incarnation: LIFE, lane: Lane::Receipts, seq });
+    let origin = Some(Origin { edge: EDGE, incarnation: INCARNATION, lane: Lane::Receipts, seq });
     let body = CommandBody::RecordReceipts { items: receipts.to_vec(), steps: Vec::new() };
     entry(vec![Command { origin, body }])
 }

@@ -60,7 +60,7 @@ async fn a_silent_leader_that_only_a_minority_at_a_time_takes_for_gone_is_not_re
     let term = group.leadership().borrow().term;
     world.wires.found_open(leader, 2).await;
     for (round, follower) in (1..).zip(world.ids().into_iter().filter(|id| *id != leader)) {
-        world.wires.shut_out(follower);
+        world.wires.reject_calls_from(follower);
         world.wires.cut(leader, true);
         // Three turns, with two others to ask.
         world.wires.pre_votes(6 * round).await;
@@ -79,7 +79,7 @@ async fn a_follower_that_hears_its_leader_again_late_still_helps_a_fast_failover
     let (leader, _) = world.leader(&[]).await;
     world.wires.found_open(leader, 2).await;
     let follower = world.ids().into_iter().find(|id| *id != leader).expect("a follower");
-    world.wires.shut_out(follower);
+    world.wires.reject_calls_from(follower);
     world.wires.cut(leader, true);
     // All of its four turns, with two others to ask; the other follower's knocks show that the last is over.
     world.wires.pre_votes(8).await;

@@ -358,7 +358,7 @@ pub enum CommandBody {
     ChangeSettings(SettingsChange),
     /// Corrects the offset between log time and true time, after the clocks of a majority disagreed with it. Times to
     /// live are unaffected, but schedules move. The leader repeats the command to move more schedules while
-    /// `Tables::schedules_follow` is true.
+    /// `Tables::is_adjusting_schedules` is true.
     SetTime {
         /// How many milliseconds log time is ahead of true time; negative if it is behind.
         ahead_ms: i64,

@@ -54,7 +54,8 @@ pub struct Slot {
     /// Whether the push is owed to terminals or to sessions.
     pub kind: PushKind,
     /// Whether best-effort subscribers of the topic receive the push too.
-    pub shown: bool,
+    #[serde(rename = "shown")]
+    pub reaches_best_effort: bool,
     /// Whether the push overtakes ordinary ones.
     pub urgent: bool,
     /// Whether a separate row lists terminals that the push names by their alias.

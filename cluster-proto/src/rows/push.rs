@@ -15,7 +15,8 @@ pub struct PushRow {
     /// Whether the push is owed to terminals or to sessions.
     pub kind: PushKind,
     /// Whether best-effort subscribers of the topic receive the push too.
-    pub shown: bool,
+    #[serde(rename = "shown")]
+    pub reaches_best_effort: bool,
     /// The size of the message, which counts against the app's storage quota.
     pub size: u64,
     /// When the push was accepted, in log time.

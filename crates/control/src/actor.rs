@@ -301,7 +301,8 @@ impl Actor {
     fn end_turn(&mut self) -> bool {
         self.keep_links();
         let now = self.now();
-        let advance = |leading: &mut Leading| leading.leader.restore(now) | leading.leader.advance_binds(now);
+        let advance =
+            |leading: &mut Leading| leading.leader.restore(now) | leading.leader.advance_queued_work(now);
         let has_steps = self.leading.as_mut().is_some_and(advance);
         self.carry_out();
         self.meter.end();
@@ -393,7 +394,7 @@ impl Actor {
     }
 
     fn now(&self) -> Now {
-        Now { mono_ms: self.mono_ms(), wall_ms: self.group.now_ms() }
+        Now { mono_ms: self.mono_ms(), log_ms: self.group.now_ms() }
     }
 
     fn mono_ms(&self) -> u64 {
@@ -535,7 +536,7 @@ impl Actor {
         if let Some(leading) = &mut self.leading {
             if matches!(event, Event::Tick) {
                 if self.links.len() >= CONTROL_MAX / 8 {
-                    leading.leader.frames_wait(now);
+                    leading.leader.restart_silence_timers(now);
                 }
                 leading.leader.set_refusing(self.group.accepts_pushes().is_err());
                 leading.leader.set_yielding_for_keys(self.group.yields_for_keys());

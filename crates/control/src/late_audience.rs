@@ -3,7 +3,7 @@
 use cluster_proto::PushId;
 use raft_store::{Command, CommandBody, ControlGroup, ProposeError};
 
-use crate::leader::{Answer, Token};
+use crate::leader::{ProposalResult, Token};
 
 /// Carries out [`crate::leader::Action::ProposeResolved`].
 pub(crate) async fn propose_resolved(
@@ -11,11 +11,11 @@ pub(crate) async fn propose_resolved(
     token: Token,
     push: PushId,
     body: CommandBody,
-) -> Vec<(Token, Answer)> {
+) -> Vec<(Token, ProposalResult)> {
     vec![(token, resolve_and_propose(&group, push, body).await)]
 }
 
-async fn resolve_and_propose(group: &ControlGroup, push: PushId, body: CommandBody) -> Answer {
+async fn resolve_and_propose(group: &ControlGroup, push: PushId, body: CommandBody) -> ProposalResult {
     let tables = group.tables();
     if tables.is_too_idle_to_resolve(group.now_ms()) {
         group.propose_all(&[Command::own(CommandBody::Nothing)]).one().await?;

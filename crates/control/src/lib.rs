@@ -44,7 +44,8 @@ pub mod machine {
             plan::{InboxPlan, PendingReply, delivered_waves, plan_inbox},
         },
         leader::{
-            Action, Answer, Caller, Event, Leader, LinkId, LinkRelay, Now, Question, Routes, TICK_MS, Token,
+            Action, Caller, Event, Leader, LinkId, LinkRelay, Now, ProposalResult, Question, Routes, TICK_MS,
+            Token,
         },
         link::read_payload,
         receipt_waits::ReceiptWaits,

@@ -164,7 +164,7 @@ impl LeaderTracer<'_> {
 
     /// Returns whether `id` is `push` or one of its waves, which have higher ids.
     fn is_part(&self, id: PushId, push: PushId) -> bool {
-        id == push || (id > push && self.tables.whole_push(id).is_some_and(|(_, whole)| whole == push))
+        id == push || (id > push && self.tables.app_and_own_id(id).is_some_and(|(_, whole)| whole == push))
     }
 }
 

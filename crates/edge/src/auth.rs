@@ -99,14 +99,18 @@ impl Authenticator {
     }
 
     /// Returns the terminal that a correctly signed credential was issued to, even if it is expired or revoked.
-    pub(crate) fn holder(&mut self, shared: &EdgeShared, token: &[u8]) -> Option<(AppId, TerminalId)> {
+    pub(crate) fn signed_terminal(
+        &mut self,
+        shared: &EdgeShared,
+        token: &[u8],
+    ) -> Option<(AppId, TerminalId)> {
         let (claims, _) =
             self.tokens.verify_terminal(&shared.keyring, std::str::from_utf8(token).ok()?, 0).ok()?;
         Some((AppId(claims.app_id), TerminalId::new(claims.sub).ok()?))
     }
 
     /// Checks that an earlier grant is still valid: its key is in the keyring, and its credential is not revoked.
-    pub(crate) fn still(&self, shared: &EdgeShared, grant: Grant) -> Result<Grant, AuthRefusal> {
+    pub(crate) fn recheck_grant(&self, shared: &EdgeShared, grant: Grant) -> Result<Grant, AuthRefusal> {
         match grant.signed_by {
             Some(key) if !shared.keyring.marks().contains(&key) => Err(AuthRefusal::Denied(Denial::Revoked)),
             _ if grant.credential_issued_at == 0 => Ok(grant),

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  accept ► listener's rate, handshakes ► [PROXY header] ► address's rate, connections ► TLS, WebSocket, MQTT
-//!           begin_handshake: Handshake                     enter: Place
+//!           begin_handshake: Handshake                     enter: LimiterEntry
 //! ```
 //! Refused connections are counted in a metric, and logged at a limited rate.
 //!
@@ -130,7 +130,7 @@ pub(crate) struct Handshake(Arc<AtomicUsize>);
 
 /// A connection's source address. It counts against the connection limit of that address until dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct LimiterEntry {
     peer: SocketAddr,
     /// `None` if the connection is not counted.
     limiter: Option<Arc<ConnectionLimiter>>,
@@ -181,10 +181,14 @@ impl ConnectionLimiter {
     }
 
     /// Checks a new connection against the limits of its source address.
-    pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: EdgeMs) -> Result<Place, RejectReason> {
-        let Some(source) = self.source(peer) else { return Ok(Place::uncounted(peer)) };
+    pub(crate) fn enter(
+        self: &Arc<Self>,
+        peer: SocketAddr,
+        now_ms: EdgeMs,
+    ) -> Result<LimiterEntry, RejectReason> {
+        let Some(source) = self.source(peer) else { return Ok(LimiterEntry::uncounted(peer)) };
         let is_counted = self.state().addresses.enter(source, &self.limits(), now_ms)?;
-        Ok(Place { peer, limiter: is_counted.then(|| Arc::clone(self)) })
+        Ok(LimiterEntry { peer, limiter: is_counted.then(|| Arc::clone(self)) })
     }
 
     /// Counts a rejected connection, and logs it at a limited rate. `peer` is `None` if the address is not known yet.
@@ -241,8 +245,8 @@ impl Drop for Handshake {
     }
 }
 
-impl Place {
-    /// Returns a `Place` that counts against no limit.
+impl LimiterEntry {
+    /// Returns a `LimiterEntry` that counts against no limit.
     pub(crate) fn uncounted(peer: SocketAddr) -> Self {
         Self { peer, limiter: None }
     }
@@ -253,7 +257,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for LimiterEntry {
     fn drop(&mut self) {
         if let Some(limiter) = &self.limiter {
             limiter.state().addresses.leave(network(self.peer.ip()));

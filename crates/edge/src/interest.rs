@@ -23,9 +23,9 @@ pub(crate) struct Interest {
 
 /// The indices of the counters to check for a topic.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Places([usize; 3]);
+pub(crate) struct TopicHashes([usize; 3]);
 
-impl Places {
+impl TopicHashes {
     /// Returns `None` for a retained message, which goes to every shard with any subscriber. A subscription in progress
     /// may receive only the previously retained message, and must not miss this one.
     pub(crate) fn of(message: &Message) -> Option<Self> {
@@ -71,9 +71,9 @@ impl Interest {
     }
 
     /// Returns whether a topic may have subscribers. With `None`, returns whether the shard has any subscribers.
-    pub(crate) fn may_match(&self, places: Option<&Places>) -> bool {
-        match places {
-            Some(places) => places.0.iter().any(|place| self.counts[*place].load(Relaxed) > 0),
+    pub(crate) fn may_match(&self, hashes: Option<&TopicHashes>) -> bool {
+        match hashes {
+            Some(hashes) => hashes.0.iter().any(|place| self.counts[*place].load(Relaxed) > 0),
             None => self.filters.load(Relaxed) > 0,
         }
     }
@@ -122,7 +122,7 @@ mod tests {
     const APP: AppId = AppId::DEFAULT;
 
     fn may_match(interest: &Interest, topic: &str) -> bool {
-        interest.may_match(Some(&Places::at(APP, topic)))
+        interest.may_match(Some(&TopicHashes::at(APP, topic)))
     }
 
     proptest! {
@@ -145,7 +145,7 @@ mod tests {
         interest.add(APP, "c/#");
         assert!(may_match(&interest, "a/b") && may_match(&interest, "c"));
         assert!(!may_match(&interest, "a") && !may_match(&interest, "a/c") && !may_match(&interest, "d/c"));
-        assert!(!interest.may_match(Some(&Places::at(AppId(77), "a/b"))));
+        assert!(!interest.may_match(Some(&TopicHashes::at(AppId(77), "a/b"))));
     }
 
     #[test]

@@ -59,7 +59,7 @@ use cluster_proto::{
     settings::{NodeSettings, SharedSettings},
 };
 use fabric_core::mqtt::SessionConfig;
-use net::{level::ToldLevel, link::Dialler, live_trace::LiveTraces, tokens::Keyring};
+use net::{level::ReportedLevel, link::Dialler, live_trace::LiveTraces, tokens::Keyring};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, oneshot, watch},
@@ -104,7 +104,7 @@ pub struct Limits {
     /// The limits on new connections.
     pub limiter: ConnectionLimits,
     /// Whether a verified client certificate authenticates a client, with its common name as the terminal id.
-    pub certificates_let_in: bool,
+    pub certificates_authenticate: bool,
     /// The maximum PUBLISH packets per second and connection; 0 means no limit.
     pub publish_rate: u32,
     /// The maximum bytes of PUBLISH packets per second and connection; 0 means no limit.
@@ -143,7 +143,7 @@ impl Default for Limits {
             connections_max: 1_000_000,
             connections_per_app: 0,
             limiter: ConnectionLimits::default(),
-            certificates_let_in: false,
+            certificates_authenticate: false,
             publish_rate: 0,
             publish_bytes_rate: 0,
             keep_alive_s_max: 0,
@@ -209,7 +209,7 @@ pub struct EdgeOptions {
     /// Without it, the edge ignores the cluster's settings.
     pub configuration: Option<Arc<dyn Configuration>>,
     /// The cluster's level, which the edge updates from the leader's frames.
-    pub level: ToldLevel,
+    pub level: ReportedLevel,
     /// The node's live traces of terminals and pushes.
     pub live_traces: LiveTraces,
 }

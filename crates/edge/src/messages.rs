@@ -257,7 +257,7 @@ pub(crate) struct ShareReceipts {
 pub(crate) struct BundledPublishes {
     pub(crate) messages: OpenBundle<BundledPublish>,
     pub(crate) requesters: Vec<Requester>,
-    /// A bit for each message that is [chained](fabric_core::mqtt::Incoming::is_chained).
+    /// A bit for each message that is [chained](fabric_core::mqtt::Incoming::refusal_closes).
     pub(crate) chained: u64,
     /// The options of the messages, up to the last one that has any.
     pub(crate) options: Vec<Option<PublishOptions>>,
@@ -370,7 +370,7 @@ pub(crate) enum ToHub {
     /// A session waits for its values of a template.
     FetchValues(ValuesRequest),
     /// A terminal asks which of its pushes are recalled.
-    CheckShown(Box<ShownList>),
+    CheckShown(Box<ShownPushIds>),
     /// Store a terminal's language or time zone.
     ReportProfile(Box<ProfileReport>),
     /// A filter has gained its first subscriber of this kind on this shard.
@@ -398,7 +398,7 @@ pub(crate) struct ValuesRequest {
 
 /// A PUBLISH to `$carillon/shown`.
 #[derive(Debug)]
-pub(crate) struct ShownList {
+pub(crate) struct ShownPushIds {
     pub(crate) conn: ConnId,
     pub(crate) request: Option<RequestNo>,
     pub(crate) app: AppId,
@@ -430,7 +430,7 @@ pub(crate) struct BindAsk {
     /// The login's own ACL rules, if there is a will that is subject to rules.
     pub(crate) own_rules: Option<Box<OwnRules>>,
     /// The client's address and protocol level, for the connection event.
-    pub(crate) came: (SocketAddr, u8),
+    pub(crate) peer_and_version: (SocketAddr, u8),
 }
 
 /// What a shard has seen of a terminal's connection.

@@ -11,7 +11,7 @@ use cluster_proto::{
     link::{Deliver, NodeAddresses},
 };
 use fabric_core::link::EdgeState;
-use net::{level::ToldLevel, link::FromLeader};
+use net::{level::ReportedLevel, link::FromLeader};
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use crate::{
@@ -110,7 +110,7 @@ impl<T: Transport> SteppedEdge<T> {
             listeners: Vec::new(),
             configuration,
             control_seeds,
-            level: ToldLevel::default(),
+            level: ReportedLevel::default(),
         };
         let mut seeds = StdRng::seed_from_u64(seed);
         let shard = |index| Shard::new(index, Arc::clone(&shared), StdRng::from_rng(&mut seeds), now);
@@ -202,7 +202,7 @@ impl<T: Transport> SteppedEdge<T> {
         match task {
             Task::Receive => !self.inboxes[index].is_empty(),
             Task::Serve => self.shards[index].has_ready(),
-            Task::Send => self.shards[index].has_news_for_hub(),
+            Task::Send => self.shards[index].has_messages_for_hub(),
             Task::Tick => false,
         }
     }

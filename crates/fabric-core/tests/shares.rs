@@ -93,7 +93,7 @@ impl World {
             Input::Disconnect(no) => self.shared.disconnect(TerminalNo(no)),
             Input::Gone(no) => {
                 self.take_from(TerminalNo(no), |begun| !begun);
-                self.shared.gone(TerminalNo(no));
+                self.shared.release_member(TerminalNo(no));
             }
             Input::SessionEnds(no) => {
                 let expected: Vec<_> = self.begun_by(TerminalNo(no));
@@ -109,7 +109,7 @@ impl World {
                 self.with.retain(|push, (member, begun)| {
                     *member != TerminalNo(no) || *begun || Some(*push) == kept
                 });
-                self.shared.has_only(TerminalNo(no), |push, _| Some(push) == kept);
+                self.shared.retain_reported(TerminalNo(no), |push, _| Some(push) == kept);
             }
             Input::Rebind(no) => self.rebind(TerminalNo(no)),
             Input::Unpause => self.shared.unpause(),
@@ -162,7 +162,7 @@ impl World {
                         let is_last = page.len() < max;
                         page.iter().for_each(|push| self.give(*push));
                         let upto = page.last().filter(|_| !is_last).copied().unwrap_or(PushId(self.last));
-                        self.shared.has_read(share, upto, is_last);
+                        self.shared.mark_read(share, upto, is_last);
                     }
                 }
             }
@@ -217,7 +217,7 @@ proptest! {
         inputs in prop::collection::vec(input(), 1..80),
     ) {
         let mut world = World::default();
-        world.shared.set_whole();
+        world.shared.all_edges_reported();
         inputs.into_iter().for_each(|input| world.input(input));
         world.input(Input::Unpause);
         world.input(Input::Rebind(1));

@@ -74,13 +74,20 @@ pub(crate) fn identity(
     let subject = claims.subject((step, options), &claimant, user.as_deref(), &terminal.id);
     let Proof { serial, is_superuser, rules, issued_at, expires_at, .. } = proof;
     let user = user.map(Into::into);
-    let said = (attempt.client_id.as_str().into(), attempt.user.as_deref().map(Into::into));
+    let connect_identity = (attempt.client_id.as_str().into(), attempt.user.as_deref().map(Into::into));
     // An id that the edge made up never comes again.
     let register =
         step.register.is_some() && !(attempt.is_id_assigned && terminal.id.as_str() == attempt.client_id);
     let is_by_client_id = step.method == LoginMethod::Passwd { by_client_id: true };
-    let login =
-        LoggedIn { step: step.id, user, said, serial, is_by_client_id, is_superuser, rules: rules.into() };
+    let login = LoggedIn {
+        step: step.id,
+        user,
+        connect_identity,
+        serial,
+        is_by_client_id,
+        is_superuser,
+        rules: rules.into(),
+    };
     let is_token = matches!(step.method, LoginMethod::Jwt { .. });
     Ok(Identity {
         app,

@@ -9,9 +9,9 @@ use cluster_proto::Level;
 
 /// The level that the leader last reported to an edge. Control nodes read the level from their tables instead.
 #[derive(Clone, Debug, Default)]
-pub struct ToldLevel(Arc<AtomicU32>);
+pub struct ReportedLevel(Arc<AtomicU32>);
 
-impl ToldLevel {
+impl ReportedLevel {
     /// Stores the level that the leader has reported, or that its link's protocol implies.
     pub fn set(&self, level: Level) {
         self.0.store(level.number(), Ordering::Relaxed);

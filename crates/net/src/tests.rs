@@ -232,14 +232,14 @@ async fn a_stream_that_ends_inside_a_frame_is_an_error() {
 async fn a_restarted_node_is_noticed_by_its_peers_before_the_idle_time_is_over() {
     let authority = Authority::new();
     let certificates = authority.certificates(1, Roles::CONTROL);
-    let (first_life, second_life) = (bind(&certificates), bind(&certificates));
-    let (reached, mut relay) = Relay::to(first_life.local_addr().expect("address")).await;
+    let (first_incarnation, second_incarnation) = (bind(&certificates), bind(&certificates));
+    let (reached, mut relay) = Relay::to(first_incarnation.local_addr().expect("address")).await;
     let at = relay.address.to_string();
     let _running = tokio::spawn(async move { relay.run().await });
     let client = authority.endpoint(2, Roles::BOTH);
     let dialled = client.connect(&at, Alpn::Link).await.expect("connect");
     // Simulate a restart: an endpoint with the same certificate and address that does not know the connection.
-    reached.send(second_life.local_addr().expect("address")).expect("relay");
+    reached.send(second_incarnation.local_addr().expect("address")).expect("relay");
     let (mut send, _recv) = dialled.quic.open_bi().await.expect("open");
     send.write_all(b"anybody there?").await.expect("write");
     assert_eq!(dialled.quic.closed().await, quinn::ConnectionError::Reset);

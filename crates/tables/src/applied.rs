@@ -97,13 +97,13 @@ pub enum Applied {
         /// The user whom the command signed out.
         previous: Option<String>,
         /// How many pending pushes the sign-out of the previous user removed from the terminal in this entry. For
-        /// deferred removals, see [`crate::Tables::taken_in_steps`].
+        /// deferred removals, see [`crate::Tables::settled_by_deferred_sign_out`].
         taken: u64,
     },
     /// A user was signed out.
     SignedOut {
         /// How many pending pushes the sign-out removed from the terminal in this entry. For deferred removals, see
-        /// [`crate::Tables::taken_in_steps`].
+        /// [`crate::Tables::settled_by_deferred_sign_out`].
         taken: u64,
     },
     /// The command has done what one entry allows, and must be proposed again.

@@ -30,7 +30,7 @@ use super::{
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
-        accept_push, admit, bridge_losses, bridges, bundle_parts, edge_lives, import, import_devices,
+        accept_push, admit, bridge_losses, bridges, bundle_parts, edge_incarnations, import, import_devices,
         log_out, lost_entries, profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
     },
     storage::{budget::Budget, error::StoreError, meter::Meter, position::EntryPosition, txn::Txn},
@@ -154,8 +154,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         CommandBody::SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
         CommandBody::Restoration(change) => restoration::change(txn, change),
-        CommandBody::EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
-        CommandBody::EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
+        CommandBody::EdgeStarted { edge, incarnation } => edge_incarnations::started(txn, edge, incarnation),
+        CommandBody::EdgeEnded { edge, incarnation } => edge_incarnations::ended(txn, edge, incarnation),
         CommandBody::Drain { node, rate, terminals, relies_on } => {
             drains::drain(txn, node, rate, terminals, &relies_on)
         }

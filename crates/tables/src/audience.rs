@@ -59,18 +59,19 @@ impl Tables {
         now_ms: u64,
     ) -> Result<TerminalSet, Refusal> {
         let now_ms = self.true_ms(now_ms);
-        let about = About { app, kind: audience.kind(), topic, publisher: None, online, now_ms, own: None };
+        let about =
+            ResolveContext { app, kind: audience.kind(), topic, publisher: None, online, now_ms, own: None };
         let resolved = self.scan_all(|snapshot| {
             let resolved = resolve(snapshot, audience, &about)?;
-            Ok(Some(resolved.map(|resolved| resolved.any)))
+            Ok(Some(resolved.map(|resolved| resolved.terminals)))
         });
-        self.answered(resolved).unwrap_or_else(|| Ok(TerminalSet::new()))
+        self.or_record_failure(resolved).unwrap_or_else(|| Ok(TerminalSet::new()))
     }
 }
 
 /// The inputs of resolving an audience, apart from the tables.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct About<'a> {
+pub(crate) struct ResolveContext<'a> {
     pub(crate) app: AppId,
     pub(crate) kind: PushKind,
     pub(crate) topic: &'a str,
@@ -84,7 +85,7 @@ pub(crate) struct About<'a> {
     pub(crate) own: Option<PushId>,
 }
 
-impl<'a> About<'a> {
+impl<'a> ResolveContext<'a> {
     pub(crate) fn message(message: &'a Message, now_ms: u64) -> Self {
         let Message { app, kind, ref topic, publisher, .. } = *message;
         Self { app, kind, topic, publisher, online: None, now_ms, own: None }
@@ -133,7 +134,7 @@ impl Source for Snapshot<'_> {
 pub(super) fn resolve(
     source: &mut impl Source,
     audience: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
 ) -> Result<Result<Resolved, Refusal>, StoreError> {
     if let Some(id) = only_id(audience).filter(|_| about.kind == PushKind::Identity)
         && let Some(no) = registered_no(source, about.app, id)?
@@ -172,7 +173,7 @@ pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<
 pub(super) fn resolve_cached(
     txn: &mut Txn<'_>,
     audience: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
     cached: Option<TerminalSet>,
 ) -> Result<Result<Resolved, Refusal>, StoreError> {
     if let Some(id) = only_id(audience).filter(|_| about.kind == PushKind::Identity) {
@@ -224,7 +225,7 @@ fn devices_cached(
 fn resolve_any(
     source: &mut impl Source,
     audience: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
 ) -> Result<Result<Resolved, Refusal>, StoreError> {
     if *audience == Audience::Topic && about.kind == PushKind::Topic {
         return subscribers(source, about).map(Ok);
@@ -260,7 +261,7 @@ pub(super) fn late(
     matching: Matching,
 ) -> Result<Resolved, StoreError> {
     let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
-    let about = About { own: Some(push), ..About::message(&message, txn.true_ms()) };
+    let about = ResolveContext { own: Some(push), ..ResolveContext::message(&message, txn.true_ms()) };
     let erased =
         if txn.agreed.erasing_apps > 0 { crate::erased::Erased::of(txn, message.app)? } else { None };
     let mut audience = std::borrow::Cow::Borrowed(audience);
@@ -281,7 +282,7 @@ pub(super) fn late(
 fn resolve_late(
     source: &mut impl Source,
     audience: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
     matching: Matching,
 ) -> Result<Resolved, StoreError> {
     let resolved = match matching {
@@ -316,7 +317,10 @@ pub(super) fn check_campaigns(
 }
 
 /// Returns the subscribers of the topic, and marks those that are granted only QoS 0.
-pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result<Resolved, StoreError> {
+pub(super) fn subscribers(
+    source: &mut impl Source,
+    about: &ResolveContext<'_>,
+) -> Result<Resolved, StoreError> {
     // The terminals to which some filter grants QoS 0, and those to which some filter grants more.
     let (mut marked, mut granted) = (TerminalSet::new(), TerminalSet::new());
     let wildcards = source.wildcards_matching(about.app, about.topic)?;
@@ -335,7 +339,7 @@ pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result
         marked -= &granted;
         granted |= &marked;
     }
-    Ok(Resolved { any: granted, marked, shown: true, ..Resolved::default() })
+    Ok(Resolved { terminals: granted, marked, reaches_best_effort: true, ..Resolved::default() })
 }
 
 enum Stop {

@@ -73,7 +73,7 @@ impl Tables {
     pub fn earliest(&self, queue: Queue, before_ms: u64) -> Option<u64> {
         // Without an upper bound, the scan would pass over the tombstones of all items that were removed before they
         // were due.
-        self.ask(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
+        self.query(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
     }
 
     #[cfg(feature = "testing")]
@@ -84,7 +84,7 @@ impl Tables {
     /// Returns `Some` if a temporary number can be freed, because all pushes that may contain it are purged.
     /// The value is the last of those pushes, for the number that has waited longest.
     pub fn numbers_due(&self) -> Option<PushId> {
-        let first = self.ask(|view| {
+        let first = self.query(|view| {
             let oldest = PushId::new(view.agreed.partition, view.head.oldest_push);
             first_number(view, &keys::temporary_waiting_all(), keys::temporary_waiting(oldest, TerminalNo(0)))
         });
@@ -100,7 +100,7 @@ impl Tables {
             // The rows of fallback streams are purged with their pushes.
             Feed::Fallback => return None,
         };
-        self.ask(|view| {
+        self.query(|view| {
             let mut streams = Vec::new();
             view.scan_prefix(&counts, &mut |key, bytes| {
                 streams.extend(oldest_and_size(feed, key, bytes)?);

@@ -76,7 +76,7 @@ impl Tables {
     /// Returns the log index of the last finished erasure, if this node's files may still hold the erased data and are
     /// due to be rewritten. A rewrite is due at most once in [`ERASURE_INTERVAL_MS`].
     pub fn rewrite_due(&self) -> Option<u64> {
-        let index = self.ask(|view| read::<u64>(view, &keys::swept_at()))?;
+        let index = self.query(|view| read::<u64>(view, &keys::swept_at()))?;
         let marker = self.view().db.directory.join(REWRITTEN);
         let age =
             fs::metadata(&marker).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());

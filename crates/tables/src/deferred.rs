@@ -32,7 +32,7 @@ impl Tables {
     /// Returns the numbers ([`crate::Position::commands`]) of the commands that queued the first and the last item of a
     /// queue, or `None` if the queue is empty.
     pub fn deferred_by(&self, queue: QueueId) -> Option<(u64, u64)> {
-        self.ask(|view| {
+        self.query(|view| {
             if view.agreed.deferred.items == 0 {
                 return Ok(None);
             }
@@ -43,7 +43,7 @@ impl Tables {
 
     /// Returns the number of the command that queued the next item of deferred work.
     pub fn deferred_due(&self) -> Option<u64> {
-        self.ask(|view| {
+        self.query(|view| {
             let next = next_queue(view, view.agreed.deferred)?;
             next.map(|queue| Ok(item(view, queue.id, queue.first)?.command)).transpose()
         })
@@ -52,7 +52,7 @@ impl Tables {
     /// Returns whether a cut-off (a session's end, a sign-out or a deletion) has yet to settle the terminal's
     /// pending pushes. The terminal cannot pull its backlog until that deferred work is done.
     pub fn is_cut_off(&self, no: TerminalNo) -> bool {
-        self.ask(|view| is_cut_off(view, &view.agreed, no))
+        self.query(|view| is_cut_off(view, &view.agreed, no))
     }
 }
 

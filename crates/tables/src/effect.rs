@@ -120,7 +120,7 @@ pub struct AcceptedPush {
     pub is_whole_audience: bool,
     /// The push is for all subscribers of its topic, so best-effort subscriptions (QoS 0 in a non-persistent session)
     /// receive it too.
-    pub shown: bool,
+    pub reaches_best_effort: bool,
     /// The marked terminals of the audience: see [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: TerminalSet,
     /// Older pushes with the same collapse key may need to be replaced.
@@ -141,7 +141,7 @@ impl AcceptedPush {
             message: Arc::new(message.decode()),
             pending: heads.iter().map(|head| head.target).collect(),
             is_whole_audience: push.best_effort,
-            shown: push.best_effort,
+            reaches_best_effort: push.best_effort,
             marked: heads.iter().filter(|head| head.marked).map(|head| head.target).collect(),
             collapses: false,
             will_of: None,
@@ -151,7 +151,7 @@ impl AcceptedPush {
     /// Returns whether the push is only for best-effort subscribers (QoS 0 in a non-persistent session). A rescan
     /// cannot find such a push.
     pub fn is_best_effort_only(&self) -> bool {
-        self.shown && self.pending.is_empty()
+        self.reaches_best_effort && self.pending.is_empty()
     }
 }
 
@@ -184,7 +184,7 @@ mod tests {
                 message: Arc::new(message.clone()),
                 pending,
                 is_whole_audience: true,
-                shown: true,
+                reaches_best_effort: true,
                 marked: TerminalSet::new(),
                 collapses: false,
                 will_of: None,

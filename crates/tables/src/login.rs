@@ -34,7 +34,7 @@ const UNDATED_S: u64 = 1;
 impl Tables {
     /// Returns the login steps, ACL rules and revocation lists, without those of deleted apps.
     pub fn logins(&self) -> Logins {
-        let mut logins: Logins = self.ask(|view| read(view, &keys::logins())).unwrap_or_default();
+        let mut logins: Logins = self.query(|view| read(view, &keys::logins())).unwrap_or_default();
         keep_apps(&mut logins, |app| self.has_app(app));
         logins
     }
@@ -42,7 +42,7 @@ impl Tables {
     /// Like `logins`, and also returns the options of the steps. Both are read at the same log position.
     pub fn logins_with_options(&self) -> (Logins, OptionsByStep) {
         let (logins, options) =
-            self.ask(|view| Ok((read(view, &keys::logins())?, read(view, &keys::step_options())?)));
+            self.query(|view| Ok((read(view, &keys::logins())?, read(view, &keys::step_options())?)));
         let mut logins: Logins = logins.unwrap_or_default();
         keep_apps(&mut logins, |app| self.has_app(app));
         (logins, options.unwrap_or_default())
@@ -59,16 +59,16 @@ impl Tables {
 
     /// Returns the change counters of the configuration and of users. Cheap to call.
     pub fn login_counts(&self) -> LoginCounts {
-        self.ask(|view| Ok(view.login_counts))
+        self.query(|view| Ok(view.login_counts))
     }
 
     pub fn user(&self, app: AppId, name: &str) -> Option<UserRow> {
-        self.ask(|view| read(view, &keys::user(app, name)))
+        self.query(|view| read(view, &keys::user(app, name)))
     }
 
     /// Returns up to `limit` of an app's password users whose names follow `after`, sorted by name.
     pub fn users(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, User)> {
-        self.ask(|view| {
+        self.query(|view| {
             let from = keys::after(keys::user(app, after));
             let end = keys::prefix_end(&keys::user(app, ""));
             let mut users = Vec::new();
@@ -84,7 +84,7 @@ impl Tables {
     /// Returns the password users that one command replaced or removed, or `None` if that record is no longer
     /// stored. `ordinal` is the value of [`LoginCounts::voided`] after the command.
     pub fn voided_users(&self, ordinal: u64) -> Option<VoidedUsers> {
-        self.ask(|view| read(view, &keys::voided_users(ordinal)))
+        self.query(|view| read(view, &keys::voided_users(ordinal)))
     }
 
     /// Returns a credential's effective issue time, or `None` if the credential is not admitted. `issued_at` is `None`
@@ -123,13 +123,13 @@ impl Tables {
     /// of a user who has left.
     pub fn may_be_of_former_user(&self, login: &Login) -> bool {
         self.terminal_no(login.app, &login.terminal.id)
-            .filter(|no| self.ask(|view| read::<SignInRow>(view, &keys::sign_in(*no))).is_some())
+            .filter(|no| self.query(|view| read::<SignInRow>(view, &keys::sign_in(*no))).is_some())
             .and_then(|no| self.terminal_by_no(no))
             .is_some_and(|terminal| !login.suits_user(terminal.alias.as_deref()))
     }
 
     fn login_date(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> u64 {
-        let readmitted = || self.ask(|view| read(view, &keys::readmitted(app, id)));
+        let readmitted = || self.query(|view| read(view, &keys::readmitted(app, id)));
         issued_at.or_else(readmitted).unwrap_or(UNDATED_S)
     }
 }

@@ -24,7 +24,7 @@ impl Tables {
     /// Returns for each report whether its terminal is certainly still registered and not revoked. The caller must
     /// check a report with `false` individually.
     pub fn surely_admitted(&self, reports: &[BindingReport]) -> Vec<bool> {
-        let mut all: Vec<bool> = self.ask(|view| {
+        let mut all: Vec<bool> = self.query(|view| {
             let mut known = Known::default();
             reports.iter().map(|report| known.admits(view, report)).collect()
         });
@@ -51,7 +51,7 @@ impl Known {
             Entry::Vacant(place) => {
                 let key = keys::registered(app, no.block());
                 place.insert(
-                    view.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default(),
+                    view.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default(),
                 )
             }
         };

@@ -22,7 +22,7 @@ use crate::{Applied, Refusal};
 impl Tables {
     /// Returns up to `limit` of an app's saved audiences whose names follow `after`, sorted by name.
     pub fn saved_audiences(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, Audience)> {
-        self.ask(|view| {
+        self.query(|view| {
             let from = keys::after(keys::saved_audience(app, after));
             let mut saved = Vec::new();
             view.scan(&from, keys::prefix_end(&keys::saved_audience(app, "")), &mut |key, bytes| {

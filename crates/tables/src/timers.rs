@@ -53,7 +53,7 @@ impl Tables {
     /// Returns apps with an item in `queue` before `before_ms`, in ascending order, or `None` until the queue is
     /// indexed.
     pub fn apps_due(&self, queue: Queue, before_ms: u64, known: &mut DueApps) -> Option<Vec<AppId>> {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(oldest) = due(view, queue, None, before_ms, 1)?.pop() else {
                 *known = DueApps { searched_ms: before_ms, ..DueApps::default() };
                 return Ok(Some(Vec::new()));
@@ -104,7 +104,7 @@ impl Tables {
     /// Returns the keys that are missing from the index by app, or that are in it without an item. Returns none until
     /// the index is built, and ignores leftover rows of fallback deadlines.
     pub fn wrong_timers(&self) -> Vec<Vec<u8>> {
-        self.ask(|view| {
+        self.query(|view| {
             let (mut wrong, all_apps) = (Vec::new(), || view.apps.keys().copied().chain([NO_APP]));
             if !is_indexed(view)? {
                 return Ok(wrong);
@@ -264,6 +264,6 @@ fn indexed_app(txn: &Txn<'_>, no: TerminalNo) -> Result<Option<AppId>, StoreErro
 
 fn app_of_terminal(tables: &impl Read, no: TerminalNo) -> Result<Option<AppId>, StoreError> {
     let key = keys::terminal(no);
-    let holder = tables.show(&key, |bytes| value::decode_holder(&key, bytes))?.transpose()?;
+    let holder = tables.with_value(&key, |bytes| value::decode_holder(&key, bytes))?.transpose()?;
     Ok(holder.map(|(app, _)| app))
 }

@@ -43,7 +43,7 @@ impl Tables {
     /// before their first push. Pass an empty `cursor` first. Returns the next cursor, or `None` once all filters are
     /// read.
     pub fn weigh_filters(&self, cursor: &[u8]) -> Option<Vec<u8>> {
-        self.ask(|view| {
+        self.query(|view| {
             let rest = self.filter_costs().load(view, cursor, view.agreed.step_rows as usize)?;
             Ok(rest.map(|key| key.into_vec()))
         })

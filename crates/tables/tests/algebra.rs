@@ -313,8 +313,8 @@ fn only_the_plain_topic_audience_is_shown_to_best_effort_subscribers() {
         // What a dispatcher that missed the effect finds.
         let found =
             world.store.tables.accepted_after(PushId(accepted.head.id().0 - 1), accepted.head.id(), 1);
-        assert_eq!(found.0[0].shown, accepted.shown);
-        accepted.shown
+        assert_eq!(found.0[0].reaches_best_effort, accepted.reaches_best_effort);
+        accepted.reaches_best_effort
     };
     assert!(shown(Audience::Topic));
     assert!(!shown(Audience::And(vec![Audience::Topic, Audience::Not(Box::new(Audience::Online))])));

@@ -67,7 +67,7 @@ fn release_at(store: &mut Store, at_ms: u64) {
 /// Works through the marks like a leader that has nothing in flight. Returns how many commands that took.
 fn collapse(store: &mut Store) -> usize {
     let mut commands = 0;
-    while let Some(by) = store.tables.collapses(1).pop() {
+    while let Some(by) = store.tables.pushes_with_older_to_replace(1).pop() {
         let found = store.tables.to_collapse(by, 64).unwrap();
         let pushes = found.replaced.iter().map(|(push, _)| (*push, set([]))).collect();
         store.apply(CommandBody::Collapse { by, pushes, released: found.released, next: found.next });

@@ -356,6 +356,6 @@ fn handed_over(store: &mut Store, audience: Audience) -> Vec<u32> {
     store.at_ms += 2_000;
     let step = FallbackChange::HandOver { due_before_ms: store.at_ms, limit: 100, local_minutes: [].into() };
     store.apply(CommandBody::Fallback(step));
-    let place = store.tables.webhook(APP, Feed::Fallback).unwrap().place;
+    let place = store.tables.webhook(APP, Feed::Fallback).unwrap().cursor;
     store.tables.hand_overs(place, 100).items.iter().map(|item| item.no.0).collect()
 }

@@ -87,7 +87,7 @@ fn pass(store: &mut Store, ms: u64) {
 /// Reads and confirms the stream like the webhook.
 fn post(store: &mut Store) -> Vec<HandOver> {
     let webhook = store.tables.webhook(APP, Feed::Fallback).unwrap();
-    let (mut place, mut items) = (webhook.place, Vec::new());
+    let (mut place, mut items) = (webhook.cursor, Vec::new());
     loop {
         let page = store.tables.hand_overs(place, 3);
         items.extend(page.items);
@@ -370,7 +370,7 @@ fn the_fallbacks_of_another_app_stay_apart_and_are_deleted_with_it() {
     pass(&mut store, AFTER_MS);
     assert_eq!((store.tables.handed_over(first), posted(&mut store)), (set([2]), set([])));
     send(&mut store, push, LACKING);
-    let place = store.tables.webhook(app, Feed::Fallback).unwrap().place;
+    let place = store.tables.webhook(app, Feed::Fallback).unwrap().cursor;
     store.apply(CommandBody::DeleteApp { app });
     assert_eq!(store.tables.hand_overs(place, 1).items, []);
     while !store.tables.apps_being_removed().is_empty() {

@@ -69,7 +69,7 @@ fn pass(store: &mut Store, ms: u64) {
 }
 
 fn place(store: &Store) -> StreamCursor {
-    store.tables.webhook(APP, Feed::Fallback).unwrap().place
+    store.tables.webhook(APP, Feed::Fallback).unwrap().cursor
 }
 
 /// Reads the stream like the webhook's task, without committing the cursor.

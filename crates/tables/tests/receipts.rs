@@ -350,7 +350,7 @@ fn a_secret_that_was_replaced_signs_for_a_day_more() {
     }
     assert_eq!(old(&store).len(), 3, "the oldest made room");
 
-    let WebhookRecord { generation, place, .. } = store.tables.webhook(APP, Feed::Receipts).unwrap();
+    let WebhookRecord { generation, cursor: place, .. } = store.tables.webhook(APP, Feed::Receipts).unwrap();
     let advance = || CommandBody::AdvanceWebhook { app: APP, generation, place, is_gone: false };
     store.at_ms += DAY_MS - 1;
     store.apply(advance());
@@ -377,18 +377,18 @@ fn a_webhook_keeps_its_secret_and_its_place_until_it_is_told_otherwise() {
     assert_eq!(store.apply(set(hook("a", b""), None)), Applied::Refused(Refusal::NoWebhook));
     assert_eq!(store.apply(set(hook("a", b"s"), None)), Applied::Done);
     let first = store.tables.webhook(APP, Feed::Receipts).unwrap();
-    assert_eq!(first.place, store.tables.receipts_end(APP), "it begins with what comes");
+    assert_eq!(first.cursor, store.tables.receipts_end(APP), "it begins with what comes");
     let (generation, place) = (first.generation, store.tables.receipts_begin(APP));
     let advance = |generation, is_gone| CommandBody::AdvanceWebhook { app: APP, generation, place, is_gone };
     store.apply(advance(generation + 1, true));
     assert_eq!(store.tables.webhook(APP, Feed::Receipts).unwrap(), first, "of another setting");
     store.apply(advance(generation, true));
-    assert_eq!(store.tables.webhook(APP, Feed::Receipts).unwrap().place, place);
+    assert_eq!(store.tables.webhook(APP, Feed::Receipts).unwrap().cursor, place);
     assert!(store.tables.webhooks(Feed::Receipts).is_empty(), "it is gone");
     store.apply(set(hook("b", b""), None));
     let second = store.tables.webhook(APP, Feed::Receipts).unwrap();
     assert_eq!((second.webhook.url.as_str(), &second.webhook.secret[..]), ("b", &b"s"[..]));
-    assert_eq!(second.place, place);
+    assert_eq!(second.cursor, place);
     assert_eq!(store.tables.webhooks(Feed::Receipts), [(APP, second.generation)]);
     assert!(!format!("{:?}", hook("a", b"tell-nobody")).contains("tell"));
     store.apply(CommandBody::RemoveWebhook { app: APP });

@@ -270,7 +270,7 @@ fn only_the_new_users_push_falls_back() {
         limit: 10_000,
         local_minutes: Default::default(),
     }));
-    let place = store.tables.webhook(APP, Feed::Fallback).unwrap().place;
+    let place = store.tables.webhook(APP, Feed::Fallback).unwrap().cursor;
     let posted: Vec<_> = store.tables.hand_overs(place, 10).items.iter().map(|item| item.push).collect();
     assert_eq!(posted, [for_ada]);
 }

@@ -42,7 +42,7 @@ fn push(store: &mut Store, ttl_ms: u64, not_before_ms: Option<u64>) -> PushId {
 
 fn set_time(store: &mut Store, ahead_ms: i64) {
     assert_eq!(store.apply(CommandBody::SetTime { ahead_ms, limit: 2 }), Applied::Done);
-    while store.tables.schedules_follow() {
+    while store.tables.is_adjusting_schedules() {
         store.apply(CommandBody::SetTime { ahead_ms, limit: 2 });
     }
 }

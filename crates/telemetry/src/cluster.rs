@@ -139,7 +139,7 @@ fn show_fallbacks(page: &mut Page, tables: &Tables, now_ms: u64) {
     show(page, "carillon_fallback_budget_used", &|_, gate| gate.budget.map(|_| gate.used_at(now_ms)));
     show(page, "carillon_fallback_discarded_total", &|_, gate| Some(gate.discarded_items));
     show(page, "carillon_fallback_waiting", &|app, _| {
-        let place = tables.webhook(app, Feed::Fallback)?.place;
+        let place = tables.webhook(app, Feed::Fallback)?.cursor;
         Some(tables.waiting_hand_overs(place, FALLBACK_BATCHES_MAX.div_ceil(gates.len())).items)
     });
 }

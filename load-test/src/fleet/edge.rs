@@ -148,10 +148,10 @@ impl Edge {
                     all.counts.links_lost += 1;
                     self.undelivered.clear();
                 }
-                EdgeOutput::StartNewLife { .. } => {
+                EdgeOutput::StartIncarnation { .. } => {
                     all.counts.edges_declared_dead += 1;
                     self.to_connect = self.lose_terminals(all);
-                    self.link.start_new_life(now_ms, self.link.next_life(wall_ms()));
+                    self.link.start_incarnation(now_ms, self.link.next_incarnation(wall_ms()));
                 }
                 EdgeOutput::Refused { reason } => all.fail(format!("the leader refused an edge: {reason}")),
                 EdgeOutput::Leader(LeaderControl::Unbind { terminal, epoch, reason, .. }) => {
@@ -244,8 +244,10 @@ impl Edge {
                 self.refused.insert(index);
                 self.retry_at_ms = self.retry_at_ms.min(now_ms + RETRY_MS);
             }
-            (PendingRequest::Subscribe(_), SessionAnswer::Reply(Changed { .. }) | SessionAnswer::Covered) => {
-            }
+            (
+                PendingRequest::Subscribe(_),
+                SessionAnswer::Reply(Changed { .. }) | SessionAnswer::AlreadyCommitted,
+            ) => {}
             (asked, answer) => all.fail(format!("the leader responded to {asked:?} with {answer:?}")),
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::{CertificateFiles, Console, Options, Role, Server, diagnosis::Machine};
-use net::{level::ToldLevel, tokens::Keyring};
+use net::{level::ReportedLevel, tokens::Keyring};
 use outbound::webhook::WebhookOptions;
 
 use super::{Base, Mode, certificates, control_role::Control, listen_tcp, open_files};
@@ -15,7 +15,7 @@ pub(super) async fn start(
     mode: Mode,
     control: Option<&mut Control>,
     keyring: Keyring,
-    level: ToldLevel,
+    level: ReportedLevel,
     machine: Arc<dyn Machine>,
 ) -> anyhow::Result<Server> {
     let config = &base.config;

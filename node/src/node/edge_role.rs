@@ -15,7 +15,7 @@ use edge::{
 use fabric_core::mqtt::SessionConfig;
 use net::{
     Identity,
-    level::ToldLevel,
+    level::ReportedLevel,
     link::Dialler,
     live_trace::LiveTraces,
     tls::{Clients, PublicSlot, Reload, TerminalTls, TlsSlot},
@@ -36,7 +36,7 @@ pub(super) async fn start(
     base: &mut Base,
     control: Option<&ControlHandle>,
     keyring: Keyring,
-    level: ToldLevel,
+    level: ReportedLevel,
     live_traces: LiveTraces,
 ) -> anyhow::Result<EdgeHandle> {
     let config = &base.config;
@@ -142,7 +142,7 @@ fn limits(config: &Config, connections_max: usize) -> Limits {
             connections_per_address: mqtt.connections_per_address,
             handshakes_max: mqtt.handshakes_max,
         },
-        certificates_let_in: mqtt.tls_client_ca.is_some()
+        certificates_authenticate: mqtt.tls_client_ca.is_some()
             && mqtt.tls_client_identity == ClientIdentity::CommonName,
         publish_rate: mqtt.publish_rate,
         publish_bytes_rate: mqtt.publish_bytes_rate.0,

@@ -73,7 +73,8 @@ impl Watcher {
         let repairing = health::Check::new(health::Kind::Maintenance, "repair_tables");
         loop {
             let lacks_time = leadership.borrow_and_update().is_leader && !*self.clock.is_known().borrow();
-            let moves_schedules = leadership.borrow().is_leader && self.repairer.tables.schedules_follow();
+            let moves_schedules =
+                leadership.borrow().is_leader && self.repairer.tables.is_adjusting_schedules();
             tokio::select! {
                 _ = tick.tick() => {}
                 Ok(()) = agreement.changed() => {}

@@ -49,7 +49,7 @@ pub(crate) struct Wires {
     /// Who has found whose door open.
     let_in: watch::Sender<BTreeSet<(NodeId, NodeId)>>,
     /// Every door seems shut to these.
-    shut_out: Mutex<BTreeSet<NodeId>>,
+    rejected_callers: Mutex<BTreeSet<NodeId>>,
     pre_votes: watch::Sender<usize>,
     probes: watch::Sender<usize>,
     /// Once these have stored the start of the log, no more large AppendEntries reach them.
@@ -140,8 +140,8 @@ impl Wires {
     }
 
     /// As a firewall does that rejects this node, and no other.
-    pub(crate) fn shut_out(&self, node: NodeId) {
-        *self.shut_out.lock().expect("shut out") = [node].into();
+    pub(crate) fn reject_calls_from(&self, node: NodeId) {
+        *self.rejected_callers.lock().expect("rejected callers") = [node].into();
     }
 
     /// Waits until members were asked so often whether they would vote.
@@ -159,7 +159,7 @@ impl Wires {
 
     fn port_state(&self, from: NodeId, to: NodeId) -> PortState {
         self.probes.send_modify(|count| *count += 1);
-        if self.shut_out.lock().expect("shut out").contains(&from) {
+        if self.rejected_callers.lock().expect("rejected callers").contains(&from) {
             return PortState::Refused;
         }
         if self.reach(from, to).is_ok() {

@@ -18,7 +18,7 @@ use cluster_proto::{
     user::UserChange,
     wake::{NOTIFICATION_TYPE, Service, ServiceRow, WakeChange, WakeOptions},
 };
-use control::machine::{Answer, Question};
+use control::machine::{ProposalResult, Question};
 use fabric_core::mqtt::rules;
 use raft_store::{ClusterSettings, CommandBody, ProposeError};
 use tables::{Applied, Refusal, Tables};
@@ -65,7 +65,7 @@ struct Call {
     request: Request,
     began_at: Micros,
     /// The leader's response to the last attempt, if that was a question.
-    response: Option<oneshot::Receiver<Answer>>,
+    response: Option<oneshot::Receiver<ProposalResult>>,
 }
 
 #[derive(Debug)]
@@ -367,7 +367,7 @@ impl BackEnd {
         }
     }
 
-    pub(crate) fn answered(&mut self, cx: &mut Context, id: usize, answer: &Answer) {
+    pub(crate) fn answered(&mut self, cx: &mut Context, id: usize, answer: &ProposalResult) {
         let is_final = matches!(answer, Ok(_) | Err(ProposeError::Level(_)));
         let Some(Call { request, began_at, .. }) = self.calls[id].take_if(|_| is_final) else { return };
         match (request, answer) {

@@ -5,7 +5,7 @@ use cluster_proto::{
     link::{Deliver, InboxReply, InboxRequest},
     wake::{Response, WakeReply, WakeRequest},
 };
-use control::machine::{Answer, CallFailure, LinkId, PendingReply, Ticket, Token};
+use control::machine::{CallFailure, LinkId, PendingReply, ProposalResult, Ticket, Token};
 use edge::stepped::{Cause, Task, ToLeader};
 use harness::packet::Packet;
 use net::link::FromLeader;
@@ -46,7 +46,7 @@ pub(crate) enum Event {
     /// A back-end attempts a call, or looks for its response.
     Call(usize),
     /// The result of a back-end's proposal.
-    Response(usize, Answer),
+    Response(usize, ProposalResult),
 }
 
 #[derive(Debug)]
@@ -123,11 +123,11 @@ pub(crate) enum TermEvent {
     Hint(Effect),
     /// A QoS 0 message that its link has not relayed reaches the leader.
     Detour(LinkId, Box<control::machine::Event>),
-    Answer(Token, Answer),
+    Answer(Token, ProposalResult),
     /// A partitioned leader learns that it was deposed.
     StepDown,
     Sender(SenderEvent),
-    InboxAnswer(Box<InboxCommit>, Answer),
+    InboxAnswer(Box<InboxCommit>, ProposalResult),
     InboxRetry(Box<InboxCommit>),
 }
 
@@ -136,7 +136,7 @@ pub(crate) enum TermEvent {
 pub(crate) enum SenderEvent {
     Round,
     /// The result of one of the round's commands.
-    Answer(Answer),
+    Answer(ProposalResult),
     /// Proposes the round's commands again.
     Retry,
     Response(Ticket, Response),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
-use net::level::ToldLevel;
+use net::level::ReportedLevel;
 use raft_store::{ControlGroup, Knowledge};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -35,7 +35,7 @@ pub(crate) enum Gate {
         is_exposed: Arc<OnceLock<bool>>,
     },
     /// An edge needs the level and the signing keys, which it gets over its link.
-    Edge(ToldLevel),
+    Edge(ReportedLevel),
 }
 
 /// Why a call cannot pass.
@@ -189,7 +189,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_edge_lets_a_call_wait_until_it_has_both_the_level_and_the_keys() {
-        let (level, keyring) = (ToldLevel::default(), Keyring::default());
+        let (level, keyring) = (ReportedLevel::default(), Keyring::default());
         let (gate, authorizer) =
             (Gate::Edge(level.clone()), Authorizer::new(keyring.clone(), Arc::new(SystemClock)));
         let (push, none) = (methods::find("/carillon.v1.Pushes/Push").unwrap(), Extensions::new());

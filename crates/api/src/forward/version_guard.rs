@@ -6,7 +6,7 @@
 use std::sync::OnceLock;
 
 use cluster_proto::level::{Level, RELEASED};
-use net::level::ToldLevel;
+use net::level::ReportedLevel;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
 use tables::Tables;
 use tonic::Status;
@@ -23,7 +23,7 @@ pub(crate) enum VersionGuard {
     /// A control node reads the cluster's level.
     Read(Tables),
     /// An edge is told it.
-    Reported(ToldLevel),
+    Reported(ReportedLevel),
 }
 
 impl VersionGuard {

@@ -10,7 +10,7 @@ use control::ControlHandle;
 use futures_util::FutureExt as _;
 use net::{
     Live,
-    level::ToldLevel,
+    level::ReportedLevel,
     tls::{Reload, TlsSlot, Validity},
     tokens::Keyring,
 };
@@ -108,7 +108,7 @@ pub enum Role {
         /// The API of control nodes, `host:port`.
         control_api: ControlApis,
         /// The level of the cluster, as the edge hears it.
-        level: ToldLevel,
+        level: ReportedLevel,
     },
 }
 

@@ -129,7 +129,7 @@ impl Services {
         let state = self.webhooks.state_of((app, Feed::Fallback));
         let place = state
             .filter(|state| state.generation == record.generation)
-            .map_or(record.place, |state| state.place);
+            .map_or(record.cursor, |state| state.place);
         Some(self.tables.fallback_gate(app).skip_discarded(place))
     }
 
@@ -223,7 +223,7 @@ impl Services {
                 format!("name at most {HELD_MAX} pushes, or set all"),
             )),
             _ => {
-                let whole = |id: &u64| match self.tables.whole_push(PushId(*id)) {
+                let whole = |id: &u64| match self.tables.app_and_own_id(PushId(*id)) {
                     Some((owner, push)) if owner == app => Ok(push),
                     _ => Err(status::refusal(&tables::Refusal::UnknownPush(PushId(*id)))),
                 };

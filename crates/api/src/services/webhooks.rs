@@ -94,7 +94,7 @@ impl Services {
         let record = self.tables.webhook(app, feed)?;
         let state = self.webhooks.state_of((app, feed)).filter(|state| state.generation == record.generation);
         // What was taken may not be committed yet.
-        let place = state.as_ref().map_or(record.place, |state| state.place);
+        let place = state.as_ref().map_or(record.cursor, |state| state.place);
         let first_ms = oldest_ms(&self.tables, place).map(|at_ms| self.tables.true_ms(at_ms));
         let now_ms = self.authorizer.now_ms();
         let states = state_names(&record.webhook.kinds);
@@ -104,7 +104,7 @@ impl Services {
             url: record.webhook.url,
             expand: record.webhook.expand,
             states,
-            cursor: record.place.to_string(),
+            cursor: record.cursor.to_string(),
             // What it fails to take may be purged meanwhile.
             lag_ms: first_ms.map_or(state.as_ref().map_or(0, |state| state.failures.min(1)), |at_ms| {
                 now_ms.saturating_sub(at_ms).max(1)

@@ -20,7 +20,7 @@ use cluster_proto::credential::{AUDIENCE_API, ApiClaims, Scope};
 use futures_util::stream::unfold;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use net::{
-    level::ToldLevel,
+    level::ReportedLevel,
     tls::{Loaded, TlsSlot},
     tokens::{self, Keyring},
 };
@@ -109,7 +109,7 @@ struct Node {
     /// What callers' tokens and certificates are compared with.
     clock: Arc<LateClock>,
     /// The level of the cluster, as far as the node knows. Pushes are merged only once it is set.
-    level: ToldLevel,
+    level: ReportedLevel,
     metrics: PrometheusHandle,
     address: SocketAddr,
     target: watch::Sender<Target>,
@@ -135,7 +135,7 @@ impl Node {
         let authorizer = Authorizer::new(keyring, clock.clone());
         let services =
             Services::new(member.control.clone(), authorizer.clone(), TTL_MAX, webhooks(), wakes());
-        let level = ToldLevel::default();
+        let level = ReportedLevel::default();
         let told = level.clone();
         threads.handle().spawn(async move {
             let listener = TcpListener::from_std(listener).expect("listener");

@@ -21,7 +21,7 @@ impl ServiceGaps {
     /// Tells the leader whether it has a quorum, and whether that ends an outage.
     pub(super) fn tick(&mut self, group: &ControlGroup, leader: &mut Leader, now_ms: u64) {
         let is_cut_off = group.last_led().is_none_or(|(_, ago)| ago >= LED_WITHIN);
-        leader.set_cut_off(is_cut_off);
+        leader.set_quorum_lost(is_cut_off);
         if !is_cut_off && self.ends_outage(now_ms, group.heard_any_leader()) {
             leader.end_outage();
         }

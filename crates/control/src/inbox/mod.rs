@@ -65,7 +65,7 @@ impl Inboxes {
     async fn try_serve(&self, request: InboxRequest) -> Option<InboxReply> {
         // A deposed leader would refuse a new secret, or tell a woken terminal that it is owed nothing.
         self.group.linearize().await.ok()?;
-        let now = Now { mono_ms: self.group.boot_ms(), wall_ms: self.group.now_ms() };
+        let now = Now { mono_ms: self.group.boot_ms(), log_ms: self.group.now_ms() };
         let rates = Arc::clone(&self.rates);
         let (plan, notices) =
             self.read(move |tables| plan_with_notices(tables, &rates, now, request)).await?;

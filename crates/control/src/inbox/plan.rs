@@ -101,7 +101,7 @@ pub(crate) fn plan_with_notices(
     }
     let mut notices = vec![Question::SeenAtInbox(no)];
     if is_fetch {
-        let waves = declined_waves(tables, no, now.wall_ms);
+        let waves = declined_waves(tables, no, now.log_ms);
         if !waves.is_empty() {
             notices.push(Question::DeclinedAtInbox(no, waves));
         }
@@ -166,8 +166,8 @@ fn try_plan(
         // The terminal's pushes cannot be read until those of its previous session or user are settled.
         (InboxCall::Fetch { .. }, _) if tables.is_cut_off(no) => return Err(InboxRefusal::Unavailable),
         (InboxCall::Fetch { after, shown }, InboxCaller::Secret(access)) => {
-            let is_quiet = quiet::is_quiet(tables, app, no, now.wall_ms);
-            let (page, cost) = page::read(tables, no, after, shown, now.wall_ms, is_quiet);
+            let is_quiet = quiet::is_quiet(tables, app, no, now.log_ms);
+            let (page, cost) = page::read(tables, no, after, shown, now.log_ms, is_quiet);
             rates.charge(app, no, now.mono_ms, cost);
             if page.pushes.is_empty() {
                 return Ok(InboxPlan::Reply(InboxReply::Page(page)));

@@ -16,7 +16,7 @@ use tables::{Applied, Refusal, Tables};
 use super::{
     context::Context,
     denial,
-    event::{Answer, LinkId},
+    event::{LinkId, ProposalResult},
     output::{Admission, Waiting},
     roster::Roster,
 };
@@ -109,7 +109,7 @@ fn check_owner(
     }
     let after = before.as_ref().map(|attributes| login.attributes_after(attributes));
     // The owner's row must not expire before the CONNECT that follows, which may open a session.
-    let soon_ms = cx.now.wall_ms + UNUSED_OWNER_KEPT_MS / 2;
+    let soon_ms = cx.now.log_ms + UNUSED_OWNER_KEPT_MS / 2;
     let is_recorded = row.is_some_and(|row| {
         row.owner == owner && (before.is_some() || row.unused_at_ms.is_none_or(|at_ms| at_ms > soon_ms))
     });
@@ -139,7 +139,7 @@ fn check_owner(
     cx.out.propose(Command::own(body), Waiting::Registered(admission));
 }
 
-pub(super) fn committed(cx: &mut Context, admission: &Admission, result: &Answer) {
+pub(super) fn committed(cx: &mut Context, admission: &Admission, result: &ProposalResult) {
     let reason = match result {
         Ok(Applied::Registered { .. } | Applied::Done) => return admit(cx, admission),
         // Signing out the previous user revoked the terminal's credentials, including this login's. Admit the

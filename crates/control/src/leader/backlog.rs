@@ -47,11 +47,11 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::PurgeReceipts => stream(cx, Feed::Receipts),
         PeriodicTask::PurgeEvents => stream(cx, Feed::Events),
         PeriodicTask::IndexUsers => tables.user_index_due().map(Oldest::Undated),
-        PeriodicTask::ExpireCaps => tables.caps_due(cx.now.wall_ms).map(|(at_ms, _)| Oldest::DueAt(at_ms)),
-        PeriodicTask::Erase => tables.sweep_due(cx.now.wall_ms).map(|(at_ms, _)| Oldest::DueAt(at_ms)),
+        PeriodicTask::ExpireCaps => tables.caps_due(cx.now.log_ms).map(|(at_ms, _)| Oldest::DueAt(at_ms)),
+        PeriodicTask::Erase => tables.sweep_due(cx.now.log_ms).map(|(at_ms, _)| Oldest::DueAt(at_ms)),
         PeriodicTask::FreeNumbers => tables.numbers_due().as_ref().map(push),
         PeriodicTask::RecallHalted => tables.halted(1).first().map(|(_, halted)| push(halted)),
-        PeriodicTask::Collapse => tables.collapses(1).first().map(push),
+        PeriodicTask::Collapse => tables.pushes_with_older_to_replace(1).first().map(push),
         PeriodicTask::SettleLost => {
             let withdrawn = tables.unsettled_withdrawn(PushId(0), 1);
             withdrawn.iter().chain(&tables.collapsing_after(PushId(0), 1)).min().map(push)
@@ -74,7 +74,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
 
 /// Returns the oldest due item of `queue`. An item is due `after_ms` after the time under which it is queued.
 fn queued(cx: &Context, queue: Queue, after_ms: u64) -> Option<Oldest> {
-    let before_ms = cx.now.wall_ms.saturating_add(1).saturating_sub(after_ms);
+    let before_ms = cx.now.log_ms.saturating_add(1).saturating_sub(after_ms);
     cx.tables.earliest(queue, before_ms).map(|at_ms| Oldest::DueAt(at_ms + after_ms))
 }
 
@@ -86,7 +86,7 @@ fn stream(cx: &Context, feed: Feed) -> Option<Oldest> {
     }
     let due_ms =
         found.oldest_ms.saturating_add(settings.receipts_retention_ms).saturating_add(STREAM_SLACK.ms);
-    (due_ms < cx.now.wall_ms).then_some(Oldest::DueAt(due_ms))
+    (due_ms < cx.now.log_ms).then_some(Oldest::DueAt(due_ms))
 }
 
 /// How often the API removes tokens and keys that have expired.
@@ -123,8 +123,8 @@ impl Backlog {
             .filter_map(|task| Some((task.name()?, oldest(task, cx, settling, seen), task.every_ms())));
         // The following two tasks are run by the API and the control group, but also only on the leading node.
         let access = queued(cx, Queue::Token, 1)
-            .or_else(|| cx.tables.access_due(cx.now.wall_ms).then_some(Oldest::Undated(0)));
-        let schedules = cx.tables.schedules_follow().then_some(Oldest::Undated(0));
+            .or_else(|| cx.tables.access_due(cx.now.log_ms).then_some(Oldest::Undated(0)));
+        let schedules = cx.tables.is_adjusting_schedules().then_some(Oldest::Undated(0));
         let tasks = periodic_tasks.chain([
             ("expire_tokens_and_keys", access, ACCESS_UPKEEP_EVERY.as_millis() as u64),
             ("move_schedules", schedules, 0),
@@ -148,7 +148,7 @@ impl Backlog {
         let before = self.first_seen.remove(task);
         match oldest {
             None => 0,
-            Some(Oldest::DueAt(due_ms)) => cx.now.wall_ms.saturating_sub(due_ms),
+            Some(Oldest::DueAt(due_ms)) => cx.now.log_ms.saturating_sub(due_ms),
             Some(Oldest::Undated(item)) => {
                 let same = before.filter(|(before, _)| *before == item);
                 let since_ms = same.map_or(cx.now.mono_ms, |(_, since_ms)| since_ms);

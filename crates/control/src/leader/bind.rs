@@ -22,7 +22,7 @@ use cluster_proto::{
     },
     login::OwnRules,
 };
-use fabric_core::link::{Binding, Handed, Who};
+use fabric_core::link::{Binding, InFlightDeliveries, Who};
 use raft_store::{Command, CommandBody, ProposeError};
 use tables::{Applied, Refusal, Standing, Tables};
 
@@ -31,7 +31,7 @@ use super::{
     context::Context,
     declined, denial,
     dispatch::Dispatch,
-    event::{Answer, LinkId},
+    event::{LinkId, ProposalResult},
     in_flight::InFlightPushes,
     lanes::Lanes,
     listing::Listing,
@@ -53,7 +53,7 @@ pub(super) struct Binder<'a> {
     pub(super) queue: &'a mut BindQueue,
     pub(super) postponed: &'a mut Postponed,
     pub(super) roster: &'a mut Roster,
-    pub(super) handed: &'a mut Handed,
+    pub(super) handed: &'a mut InFlightDeliveries,
     pub(super) shares: &'a mut Shares,
     pub(super) lanes: &'a Lanes,
     pub(super) quotas: &'a AppQuotas,
@@ -272,7 +272,7 @@ impl Binder<'_> {
         self.cx.out.propose(Command::own(open), Waiting::Bind(key.0, key.1.clone()));
     }
 
-    pub(super) fn committed(&mut self, key: &Key, result: Answer) {
+    pub(super) fn committed(&mut self, key: &Key, result: ProposalResult) {
         use ProposeError::{DiskFull, Full, OldClusterRuns, TooLarge};
         match result {
             Ok(Applied::Session { no: Some(no), session, .. }) if self.must_reopen(key, no, session) => {
@@ -445,7 +445,7 @@ impl Binder<'_> {
         // Bind under a temporary number only if there is a session: without one, the number may be given to another
         // client.
         let no = numbered.filter(|no| opened.session.is_some() || no.is_registered());
-        let who = no.map_or_else(|| Who::Named(app, terminal.clone()), Who::Numbered);
+        let who = no.map_or_else(|| Who::Unnumbered(app, terminal.clone()), Who::Numbered);
         // The terminal was registered, or got a temporary number, since it was bound: one terminal, one binding (I6).
         if let Some((other, old)) = old.filter(|(other, _)| *other != who)
             && let Some(temporary) = self.roster.unbind(&other, old)
@@ -515,7 +515,7 @@ fn is_newer_than_log(tables: &Tables, bind: &Bind) -> bool {
 fn session_change(
     tables: &Tables,
     job: &Job,
-    life: Incarnation,
+    incarnation: Incarnation,
     may_have_session: bool,
 ) -> Option<CommandBody> {
     let Bind { clean_start, session_expiry_s: expiry_s, ref will, .. } = job.bind_request.bind;
@@ -524,8 +524,13 @@ fn session_change(
     }
     let will = will.clone();
     let unacknowledged = job.unacknowledged.clone();
-    let open =
-        OpenSession { holder: holder(&job.bind_request, life), clean_start, expiry_s, will, unacknowledged };
+    let open = OpenSession {
+        holder: holder(&job.bind_request, incarnation),
+        clean_start,
+        expiry_s,
+        will,
+        unacknowledged,
+    };
     Some(match job.bind_request.own_rules.clone() {
         Some(own_rules) if tables.has(Feature::WillRules) => {
             CommandBody::OpenSessionWithRules(open, own_rules)
@@ -544,13 +549,13 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
 fn refuse_bind(
     out: &mut Output,
     bind_request: &BindRequest,
-    life: Incarnation,
+    incarnation: Incarnation,
     opened: &Opened,
     reason: RefuseReason,
 ) {
     if opened.session.is_some() {
         let body = CommandBody::DetachSession {
-            holder: holder(bind_request, life),
+            holder: holder(bind_request, incarnation),
             expiry_s: opened.expiry_s,
             will: WillFate::Discard,
             unacknowledged: None,

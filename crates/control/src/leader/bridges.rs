@@ -71,7 +71,7 @@ impl Bridges {
     /// count once.
     fn log_losses(&mut self, cx: &Context, bridge: &Bridge) {
         let logged = self.logged.entry(bridge.terminal.clone()).or_default();
-        let now_ms = cx.now.wall_ms;
+        let now_ms = cx.now.log_ms;
         for (loss, Lost { count, .. }) in cx.tables.bridge_record(&bridge.terminal).losses {
             if logged
                 .get(&loss)

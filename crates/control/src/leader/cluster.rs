@@ -167,7 +167,7 @@ impl Cluster {
         self.stats.insert(node, stats);
         if self.confirmed_ms.is_some_and(|at_ms| cx.now.mono_ms.saturating_sub(at_ms) < CONFIRMED_WITHIN_MS) {
             let ack =
-                LeaderControl::HeartbeatAck { nonce, now_ms: LeaderMs(cx.now.wall_ms), cluster: self.sum };
+                LeaderControl::HeartbeatAck { nonce, now_ms: LeaderMs(cx.now.log_ms), cluster: self.sum };
             cx.out.control(link, ack);
         }
     }

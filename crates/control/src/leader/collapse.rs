@@ -14,7 +14,7 @@ use raft_store::{Command, CommandBody, ProposeError};
 
 use super::{
     context::Context,
-    event::Answer,
+    event::ProposalResult,
     in_flight::InFlightPushes,
     output::Waiting,
     withheld::{Replaced, Withheld},
@@ -43,7 +43,7 @@ pub(super) fn begin_marked(
     dispatched: PushId,
     limit: usize,
 ) -> bool {
-    let mut marked = cx.tables.collapses(limit);
+    let mut marked = cx.tables.pushes_with_older_to_replace(limit);
     let is_full = marked.len() == limit;
     marked.retain(|by| *by <= dispatched && !withheld.is_collapsing(*by));
     marked.iter().for_each(|by| begin(cx, flight, withheld, *by));
@@ -90,7 +90,7 @@ pub(super) fn answered(
     flight: &InFlightPushes<'_>,
     withheld: &mut Withheld,
     by: PushId,
-    result: &Answer,
+    result: &ProposalResult,
 ) -> Replaced {
     let Some(replaced) = withheld.end_collapse(by) else { return Replaced::new() };
     match result {

@@ -12,7 +12,7 @@ use cluster_proto::{
     limits::OWED_PER_PULL_MAX,
     link::{After, Deliver, Outbound, OutboundStage, Receipt},
 };
-use fabric_core::link::Handed;
+use fabric_core::link::InFlightDeliveries;
 use tables::{OwedRow, Tables};
 
 use super::{
@@ -59,7 +59,7 @@ struct Search {
 
 impl Search {
     /// Searches until the end, or until `work` is used up.
-    fn advance(&mut self, tables: &Tables, handed: &Handed, work: &mut u64) {
+    fn advance(&mut self, tables: &Tables, handed: &InFlightDeliveries, work: &mut u64) {
         let last = self.last;
         for (push, holders) in handed.iter_after(self.after).take_while(|(push, _)| *push <= last) {
             if *work == 0 {
@@ -72,7 +72,7 @@ impl Search {
                 continue;
             }
             *work = work.saturating_sub(PUSH_WORK + held.len());
-            let Some((app, whole)) = tables.whole_push(push) else { continue };
+            let Some((app, whole)) = tables.app_and_own_id(push) else { continue };
             let declining = tables.declining(app, whole, &held);
             if !declining.is_empty() {
                 self.found.insert((!tables.is_urgent(push), push), declining);
@@ -92,7 +92,8 @@ pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbou
         outbound.iter().filter(|it| it.stage != OutboundStage::Sent).map(|it| it.push).collect();
     outbound.retain(|it| {
         let may_stop = it.target == no && !it.push.is_retained() && !exchanges.contains(&it.push);
-        !may_stop || !tables.whole_push(it.push).is_some_and(|(_, whole)| tables.is_declined(app, whole, no))
+        !may_stop
+            || !tables.app_and_own_id(it.push).is_some_and(|(_, whole)| tables.is_declined(app, whole, no))
     });
 }
 
@@ -100,7 +101,7 @@ pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbou
 /// for an earlier connection is dropped rather than counted as sent. The tables record which pushes were
 /// written. Only the first page of pending pushes is checked.
 ///
-/// Must be called before the terminal is bound, because `Handed` does not say which connection got a push.
+/// Must be called before the terminal is bound, because `InFlightDeliveries` does not say which connection got a push.
 pub(super) fn forget_handed(
     cx: &Context,
     flight: &mut InFlightPushes<'_>,
@@ -116,7 +117,7 @@ pub(super) fn forget_handed(
         return;
     }
     let upto = tables.applied().last_push;
-    let rows = tables.owed_page(no, After::default(), upto, cx.now.wall_ms, OWED_PER_PULL_MAX, 1);
+    let rows = tables.owed_page(no, After::default(), upto, cx.now.log_ms, OWED_PER_PULL_MAX, 1);
     for row in rows.into_iter().flatten() {
         let push = row.head.id();
         if flight.handed.holds(push, no)
@@ -174,7 +175,7 @@ impl Declined {
     }
 
     /// Does one step of a search, or of the withdrawals that follow it.
-    pub(super) fn step(&mut self, cx: &mut Context, roster: &Roster, handed: &Handed) {
+    pub(super) fn step(&mut self, cx: &mut Context, roster: &Roster, handed: &InFlightDeliveries) {
         let mut search = self.search.take().unwrap_or_else(|| Search {
             terminals: std::mem::take(&mut self.to_search),
             after: PushId::default(),
@@ -210,7 +211,7 @@ impl Declined {
         if !tables.has(Feature::PromptOptOuts) {
             return None;
         }
-        let (app, whole) = tables.whole_push(push)?;
+        let (app, whole) = tables.app_and_own_id(push)?;
         let targets = roster.split(&tables.declining(app, whole, reported)).remove(&edge)?;
         *self.withdrawn.entry(push).or_default() |= &targets;
         Some(targets)
@@ -231,7 +232,7 @@ impl Declined {
     }
 
     /// Forgets the withdrawals of pushes that are no longer in flight.
-    pub(super) fn tick(&mut self, handed: &Handed) {
+    pub(super) fn tick(&mut self, handed: &InFlightDeliveries) {
         self.withdrawn.retain(|push, terminals| {
             *terminals = &*terminals & &handed.of(*push);
             !terminals.is_empty()
@@ -244,7 +245,7 @@ impl Declined {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &Handed,
+        handed: &InFlightDeliveries,
         withheld: &mut Withheld,
     ) {
         if self.to_drop.is_empty() || !roster.edges.are_writes_known() {

@@ -343,14 +343,14 @@ impl Dispatcher<'_> {
     /// flight. Sending it now would make that list incomplete. An edge's estimate of the clock may lag, so
     /// this check cannot be left to edges.
     fn has_expired(&self, expires_at_ms: LeaderMs) -> bool {
-        expires_at_ms.0 <= self.cx.now.wall_ms
+        expires_at_ms.0 <= self.cx.now.log_ms
     }
 
     /// Sends a push to the edges of its terminals and shares, and records it as in flight.
     fn hand_out(&mut self, push: &AcceptedPush) {
         let mut handed = TerminalSet::new();
         let mut kept_by = BTreeSet::new();
-        let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
+        let dispatching = self.cx.timings.begin(self.cx.now.log_ms, push);
         let timing = Some(dispatching.timing);
         let mut metadata = None;
         for (node, targets) in self.targets_by_edge(push) {
@@ -375,7 +375,7 @@ impl Dispatcher<'_> {
             send(self.cx, &self.flight.roster.edges, node, push, targets, message, timing);
         }
         self.flight.handed.add(push.head.id(), &handed);
-        self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
+        self.cx.timings.handed(self.cx.now.log_ms, dispatching, handed);
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
     }
 
@@ -385,7 +385,7 @@ impl Dispatcher<'_> {
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
         let has_best_effort =
-            || push.shown && self.relay.best_effort_edges(*app, topic).any(|edge| edge == node);
+            || push.reaches_best_effort && self.relay.best_effort_edges(*app, topic).any(|edge| edge == node);
         (payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty() || has_best_effort())
             .then_some(&push.message)
     }
@@ -437,13 +437,13 @@ impl Dispatcher<'_> {
         }
         let Message { app, kind, ref topic, publisher, .. } = *push.message;
         let obeys_quiet_hours = (publisher.is_none() || push.message.is_template())
-            && (push.shown || !parts.is_empty())
+            && (push.reaches_best_effort || !parts.is_empty())
             && self.obeys_quiet_hours(app, kind, push.head);
         if obeys_quiet_hours && !parts.is_empty() {
             self.state.quiet.filter_targets(self.cx, app, &mut parts);
             parts.retain(|_, part| !part.is_empty());
         }
-        if push.shown {
+        if push.reaches_best_effort {
             let mut audience = None;
             for node in self.relay.best_effort_edges(app, topic) {
                 let audience = audience.get_or_insert_with(|| audience_of(self.cx, push));
@@ -511,7 +511,7 @@ fn send(
     };
     let delivery = PushDelivery {
         targets_marked,
-        best_effort: message.is_some() && push.shown,
+        best_effort: message.is_some() && push.reaches_best_effort,
         message: message.cloned(),
         ..PushDelivery::new(push.head, targets)
     };

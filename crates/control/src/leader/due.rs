@@ -39,7 +39,7 @@ const WEIGHT_OF_RESOLVING: u64 = ROWS_PER_STEP_MAX / STEP_ROWS as u64;
 
 /// Returns the log time before which items are due.
 pub(super) fn due_before_ms(cx: &Context) -> u64 {
-    cx.now.wall_ms.saturating_add(1)
+    cx.now.log_ms.saturating_add(1)
 }
 
 /// Returns the command that expires up to `limit` due pushes. For each app, it stops before the first push that needs
@@ -51,7 +51,7 @@ pub(super) fn expire_pushes(
     limit: u32,
 ) -> Option<(CommandBody, Waiting)> {
     let apps = turns.next_apps(cx, Queue::Expiry, due_before_ms(cx));
-    let first = |app, limit| cx.tables.expiries_due(app, cx.now.wall_ms, limit);
+    let first = |app, limit| cx.tables.expiries_due(app, cx.now.log_ms, limit);
     let rows = |push: &PushId| Some(rows_of_last_release(cx, *push)? + rows_of(cx, *push));
     expire(cx, flight, PeriodicTask::ExpirePushes, turns.take(apps, limit as usize, first, rows))
 }
@@ -66,14 +66,14 @@ pub(super) fn expire_costly(
     let apps = turns.next_apps(cx, Queue::Expiry, due_before_ms(cx));
     let is_costly = |push: &PushId| rows_of_last_release(cx, *push).is_none();
     let push =
-        turns.take_one(apps, |app| cx.tables.expiries_due(app, cx.now.wall_ms, 1).pop().filter(is_costly))?;
+        turns.take_one(apps, |app| cx.tables.expiries_due(app, cx.now.log_ms, 1).pop().filter(is_costly))?;
     expire(cx, flight, PeriodicTask::ExpireCostly, vec![push]).map(|(body, waiting)| (push, body, waiting))
 }
 
 /// Returns the cost of finding the last wave of a push, if its expiry must release that wave first. That
 /// happens only for a push scheduled at a local time; otherwise the cost is 0.
 fn rows_of_last_release(cx: &Context, push: PushId) -> Option<u64> {
-    if cx.tables.expiry_releases(push, cx.now.wall_ms) { rows_of_resolving(cx, push) } else { Some(0) }
+    if cx.tables.expiry_releases(push, cx.now.log_ms) { rows_of_resolving(cx, push) } else { Some(0) }
 }
 
 fn expire(
@@ -110,13 +110,13 @@ pub(super) fn hand_over(cx: &Context, edges: &Edges, turns: &mut Turns, limit: u
         None if edges.are_returning(cx.now) => return None,
         None => EDGES_WAIT_MAX_MS,
     };
-    let due_before_ms = cx.now.wall_ms.saturating_sub(wait_ms);
+    let due_before_ms = cx.now.log_ms.saturating_sub(wait_ms);
     cx.tables.earliest(Queue::Fallback, due_before_ms)?;
     // Outages and lost edges must be in the log first, because they postpone deadlines.
     if cx.is_anything_paused() || !edges.losses.are_applied() || cx.tables.is_holding_fallbacks() {
         return None;
     }
-    let true_ms = cx.tables.true_ms(cx.now.wall_ms);
+    let true_ms = cx.tables.true_ms(cx.now.log_ms);
     turns.divide(cx, Queue::Fallback, due_before_ms, |apps| {
         let zones = cx.tables.zones_of_deadlines(apps, due_before_ms, limit);
         let local_minutes = zones.iter().map(|zone| (zone.clone(), local_minute(zone, true_ms))).collect();
@@ -150,14 +150,14 @@ pub(super) fn remove_app(
 }
 
 pub(super) fn purge_pushes(cx: &Context, limit: u32) -> Option<CommandBody> {
-    let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.retention_ms);
+    let settled_before_ms = cx.now.log_ms.saturating_sub(cx.term.settings.retention_ms);
     cx.tables.earliest(Queue::Settled(Sender::BackEnd), settled_before_ms)?;
     let limit = if cx.tables.has(Feature::BoundedPurge) { limit } else { limit.min(PURGED_PER_STEP_MAX) };
     Some(CommandBody::PurgePushes { settled_before_ms, limit })
 }
 
 pub(super) fn purge_publishes(cx: &Context, limit: u32) -> Option<CommandBody> {
-    let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.publish_retention_ms);
+    let settled_before_ms = cx.now.log_ms.saturating_sub(cx.term.settings.publish_retention_ms);
     cx.tables.earliest(Queue::Settled(Sender::Terminal), settled_before_ms)?;
     Some(CommandBody::PurgePublishes { settled_before_ms, limit })
 }
@@ -169,14 +169,14 @@ pub(super) fn free_numbers(cx: &Context, limit: u32) -> Option<CommandBody> {
 }
 
 pub(super) fn purge_receipts(cx: &Context, limit: u32) -> Option<CommandBody> {
-    let before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
+    let before_ms = cx.now.log_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
     let bytes_max = cx.term.settings.receipts_bytes_max;
     let body = CommandBody::PurgeReceipts { before_ms, bytes_max, limit };
     cx.tables.receipts_due(before_ms, bytes_max).then_some(body)
 }
 
 pub(super) fn purge_events(cx: &Context, limit: u32) -> Option<CommandBody> {
-    let before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
+    let before_ms = cx.now.log_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
     let bytes_max = cx.term.settings.receipts_bytes_max;
     let body = CommandBody::Events(EventChange::Purge { before_ms, bytes_max, limit });
     let Slack { ms, bytes } = STREAM_SLACK;
@@ -188,12 +188,12 @@ pub(super) fn end_lost_connections(cx: &Context, limit: u32) -> Option<CommandBo
 }
 
 pub(super) fn expire_caps(cx: &Context, limit: u32) -> Option<CommandBody> {
-    let (_, app) = cx.tables.caps_due(cx.now.wall_ms)?;
+    let (_, app) = cx.tables.caps_due(cx.now.log_ms)?;
     Some(CommandBody::User(Box::new(UserChange::ExpireCaps { app, limit })))
 }
 
 pub(super) fn sweep(cx: &Context) -> Option<CommandBody> {
-    let (_, app) = cx.tables.sweep_due(cx.now.wall_ms)?;
+    let (_, app) = cx.tables.sweep_due(cx.now.log_ms)?;
     Some(CommandBody::User(Box::new(UserChange::Sweep(app))))
 }
 

@@ -60,12 +60,12 @@ impl DuplicateEdge {
         self.held.take()
     }
 
-    /// Refuses the waiting second process, if any, because the first one, with incarnation `life`, is alive. Returns
+    /// Refuses the waiting second process, if any, because the first one, with this `incarnation`, is alive. Returns
     /// the closed link.
     pub(super) fn refuse(
         &mut self,
         cx: &mut Context,
-        life: Incarnation,
+        incarnation: Incarnation,
         first: Caller,
         addresses: &NodeAddresses,
     ) -> Option<LinkId> {
@@ -81,7 +81,7 @@ impl DuplicateEdge {
             "node {node} runs already, at {first}: stop that process, or give this process its own node.id and certificate"
         );
         // An older incarnation has been replaced, and must disconnect its terminals.
-        let incarnation_over = hello.incarnation < life;
+        let incarnation_over = hello.incarnation < incarnation;
         cx.out.control(link, LeaderControl::Refused { reason, incarnation_over });
         cx.out.close(link);
         Some(link)

@@ -77,8 +77,8 @@ impl Leader {
         }
     }
 
-    pub(super) fn edge_ended(&mut self, node: NodeId, life: Incarnation) {
-        if self.roster.edges.ended(node, life) {
+    pub(super) fn edge_ended(&mut self, node: NodeId, incarnation: Incarnation) {
+        if self.roster.edges.ended(node, incarnation) {
             self.forget_terminals_of(node);
             self.relay.edge_ended(node);
             self.binds.edge_ended(node);

@@ -34,7 +34,7 @@ use tables::Applied;
 use super::{
     context::Context,
     duplicate_edge::{DuplicateEdge, Process},
-    event::{Answer, Caller, LinkId, Now},
+    event::{Caller, LinkId, Now, ProposalResult},
     logins,
     losses::Losses,
     output::{Output, Waiting},
@@ -404,11 +404,12 @@ impl Edges {
     }
 
     /// Handles the result of proposing the new incarnation on this link. Returns the edge if it is to be welcomed.
-    pub(super) fn started(&self, cx: &mut Context, link: LinkId, result: &Answer) -> Option<NodeId> {
+    pub(super) fn started(&self, cx: &mut Context, link: LinkId, result: &ProposalResult) -> Option<NodeId> {
         let (node, edge) = self.on(link)?;
         match result {
             Ok(Applied::IncarnationOver) => {
-                let last = cx.tables.last_life(node).filter(|_| edge.supports(Feature::AnnouncedLevel));
+                let last =
+                    cx.tables.last_incarnation(node).filter(|_| edge.supports(Feature::AnnouncedLevel));
                 let reason = format!("this incarnation of edge {node} was declared dead");
                 let refused = LeaderControl::Refused { reason, incarnation_over: true };
                 cx.out.control(link, last.map_or(refused, LeaderControl::LifeOver));
@@ -424,7 +425,7 @@ impl Edges {
     pub(super) fn welcome(&mut self, cx: &mut Context, node: NodeId, link: LinkId) -> Option<u64> {
         // The edge treats every command up to these sequence numbers as successful. So each number stops
         // before the lane's first refusal. The edge resends the later commands if it lacks their results.
-        let applied = cx.tables.edge_answered(node);
+        let applied = cx.tables.succeeded_upto(node);
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
         edge.heard_ms = cx.now.mono_ms;
@@ -438,7 +439,7 @@ impl Edges {
             heartbeat_ms: HEARTBEAT_MS,
             applied,
             apps: cx.tables.apps(),
-            now_ms: LeaderMs(cx.now.wall_ms),
+            now_ms: LeaderMs(cx.now.log_ms),
         };
         let settings = cx.tables.shared_settings();
         if *settings != SharedSettings::default() {
@@ -569,7 +570,7 @@ impl Edges {
 
     /// Restarts the silence timer of every linked edge, because its frames may be among those that the leader has yet
     /// to handle.
-    pub(super) fn frames_wait(&mut self, now: Now) {
+    pub(super) fn restart_silence_timers(&mut self, now: Now) {
         for edge in self.edges.values_mut().filter(|edge| edge.link.is_some()) {
             edge.heard_ms = now.mono_ms;
         }
@@ -599,7 +600,7 @@ impl Edges {
         self.lease_until_ms = until_ms;
     }
 
-    pub(super) fn set_cut_off(&mut self, has_lost_quorum: bool) {
+    pub(super) fn set_quorum_lost(&mut self, has_lost_quorum: bool) {
         self.has_lost_quorum = has_lost_quorum;
     }
 
@@ -629,8 +630,9 @@ impl Edges {
     }
 
     /// Handles the committed end of an incarnation. Returns whether it was the edge's current one.
-    pub(super) fn ended(&mut self, node: NodeId, life: Incarnation) -> bool {
-        self.get(node).is_some_and(|edge| edge.incarnation == life) && self.edges.remove(&node).is_some()
+    pub(super) fn ended(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.get(node).is_some_and(|edge| edge.incarnation == incarnation)
+            && self.edges.remove(&node).is_some()
     }
 }
 

@@ -47,7 +47,7 @@ impl Detour {
     }
 }
 
-pub type Answer = Result<Applied, ProposeError>;
+pub type ProposalResult = Result<Applied, ProposeError>;
 
 /// The current time on two clocks: a local one for timeouts, and log time for expiry. Neither clock jumps.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ pub struct Now {
     /// Monotonic time, in milliseconds since an arbitrary start.
     pub mono_ms: u64,
     /// Log time, in milliseconds. All nodes share it, and the tables store times in it.
-    pub wall_ms: u64,
+    pub log_ms: u64,
 }
 
 #[derive(Debug)]
@@ -105,7 +105,7 @@ pub enum Event {
     /// Hints of opt-outs were lost: any connected terminal may have opted out.
     OptOutsUnknown,
     /// A proposal has completed with this result.
-    Applied(Token, Answer),
+    Applied(Token, ProposalResult),
     /// A quorum confirmed this node as the leader at this monotonic time.
     Confirmed(u64),
     Ask(Question),
@@ -148,9 +148,9 @@ pub enum Question {
     Online(oneshot::Sender<Option<TerminalSet>>),
     /// Closes a terminal's connection, and returns whether there was one.
     Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
-    Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
+    Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<ProposalResult>),
     /// Cancels these pushes for one terminal.
-    LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<Answer>),
+    LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<ProposalResult>),
     /// Returns the pushes that these terminals may have received, for a command that changes their users. The caller
     /// closes the first channel once it has queued that command.
     ChangeUsers(TerminalSet, oneshot::Sender<()>, oneshot::Sender<HandedPushes>),

@@ -10,7 +10,7 @@ use cluster_proto::{
     limits::SMALL_AUDIENCE_MAX,
     link::{Deliver, Receipt},
 };
-use fabric_core::link::{Handed, Who};
+use fabric_core::link::{InFlightDeliveries, Who};
 use tables::Tables;
 
 use super::{context::Context, drops, output::Waiting, roster::Roster, shares::Shares, withheld::Withheld};
@@ -19,12 +19,16 @@ use crate::{InFlightStatus, quiet};
 /// A view of the pushes in flight: those handed to a terminal, or a share's member, that is still connected.
 pub(super) struct InFlightPushes<'a> {
     pub(super) roster: &'a Roster,
-    pub(super) handed: &'a mut Handed,
+    pub(super) handed: &'a mut InFlightDeliveries,
     pub(super) shares: &'a mut Shares,
 }
 
 impl<'a> InFlightPushes<'a> {
-    pub(super) fn new(roster: &'a Roster, handed: &'a mut Handed, shares: &'a mut Shares) -> Self {
+    pub(super) fn new(
+        roster: &'a Roster,
+        handed: &'a mut InFlightDeliveries,
+        shares: &'a mut Shares,
+    ) -> Self {
         Self { roster, handed, shares }
     }
 
@@ -129,10 +133,10 @@ impl<'a> InFlightPushes<'a> {
         offline -= &self.online_shares(&cx.tables, &offline);
         if cx.tables.has_quiet_hours()
             && cx.tables.obeys_quiet_hours(push)
-            && let Some((app, _)) = cx.tables.whole_push(push)
+            && let Some((app, _)) = cx.tables.app_and_own_id(push)
         {
             let unsent = pending.clone() - &offline - &self.handed.of(push);
-            offline |= &quiet::among(&cx.tables, app, &unsent, cx.now.wall_ms);
+            offline |= &quiet::among(&cx.tables, app, &unsent, cx.now.log_ms);
         }
         if !offline.is_empty() {
             drops::propose(cx, withheld, vec![Receipt { push, outcome: drops::OFFLINE, terminals: offline }]);
@@ -159,7 +163,7 @@ impl<'a> InFlightPushes<'a> {
 /// result is empty unless the push is from before level 9.
 pub(super) fn written_without_record(
     cx: &Context,
-    handed: &Handed,
+    handed: &InFlightDeliveries,
     push: PushId,
     terminals: &TerminalSet,
 ) -> TerminalSet {

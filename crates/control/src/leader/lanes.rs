@@ -27,7 +27,7 @@ use super::{
     dispatch::Dispatch,
     drops,
     edges::{Edge, Edges},
-    event::{Action, Answer, LinkId, Now},
+    event::{Action, LinkId, Now, ProposalResult},
     events::Chosen,
     in_flight::InFlightPushes,
     output::{Change, Publishing, Waiting},
@@ -148,7 +148,7 @@ impl Lanes {
         cx: &mut Context,
         edges: &Edges,
         change: &Change,
-        result: Answer,
+        result: ProposalResult,
     ) -> Option<Changed> {
         let Change { link, request, seq, app, ref terminal, .. } = *change;
         self.change_answered(app, terminal);
@@ -379,7 +379,7 @@ pub(super) fn published(
     relay: &Relay,
     dispatch: &mut Dispatch,
     publishing: Publishing,
-    result: Answer,
+    result: ProposalResult,
 ) {
     let Publishing { link, seq, refused, topic, publisher } = publishing;
     delays::announce(cx, (link, seq), result.iter().enumerate());
@@ -454,7 +454,7 @@ fn await_outcome(
     cx: &mut Context,
     precedence: &mut Precedence,
     publishers: impl IntoIterator<Item = Slot>,
-    result: &Answer,
+    result: &ProposalResult,
 ) {
     if !matches!(result, Err(ProposeError::Unknown(_))) {
         return;
@@ -477,7 +477,7 @@ pub(super) fn receipts(
 ) {
     let Some(origin) = origin(&roster.edges, link, Lane::Receipts, receipts.seq) else { return };
     drops::screen(cx, roster, withheld, origin.edge, &mut receipts.items);
-    cx.timings.heard(cx.now.wall_ms, &receipts.items);
+    cx.timings.heard(cx.now.log_ms, &receipts.items);
     shares.note_unacknowledged(cx, origin.edge, &receipts.items);
     let mut items = receipts.items.clone();
     // Do not act on `Unacknowledged` at the commit: the push stays pending, and may be handed to the terminal's next
@@ -500,7 +500,7 @@ pub(super) fn receipts_committed(
     flight: &mut InFlightPushes<'_>,
     (node, link): (NodeId, LinkId),
     receipts: &mut Receipts,
-    result: &Answer,
+    result: &ProposalResult,
 ) -> bool {
     let Ok(Applied::Done | Applied::Duplicate) = result else {
         give_up_link(cx, link, result);
@@ -527,7 +527,7 @@ pub(super) fn receipts_committed(
 /// If apply found a gap in the sequence numbers, the edge is told to begin a new incarnation. A failed
 /// proposal cannot have caused the gap, because it closes the link. So the log must have lost commands that
 /// the edge saw committed and cannot resend, as after `cluster accept-loss`.
-fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
+fn give_up_link(cx: &mut Context, link: LinkId, result: &ProposalResult) {
     if matches!(result, Ok(Applied::Gap(_))) {
         let reason = "the cluster has lost commands that it had confirmed to this edge".to_owned();
         cx.out.control(link, LeaderControl::Refused { reason, incarnation_over: true });

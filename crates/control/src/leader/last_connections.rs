@@ -6,10 +6,10 @@ use cluster_proto::{
     command::TerminalChange,
     last_connection::{Connection, ConnectionReport, LastConnection, Refusal},
 };
-use fabric_core::link::gathered::{Bounds, Gathered, Refusals};
+use fabric_core::link::record_buffer::{Bounds, RecordBuffer, Refusals};
 use raft_store::{Command, CommandBody};
 
-use super::{context::Context, event::Answer, output::Waiting};
+use super::{context::Context, event::ProposalResult, output::Waiting};
 
 /// The most records in one command. Each may cost apply two reads from disk, which delay the commands behind it.
 const RECORDS_MAX: usize = 256;
@@ -23,7 +23,7 @@ const RENEWED_EVERY_MS: u64 = 1_000;
 /// The connections and refusals that are not in the log yet. They are lost if the leader fails.
 #[derive(Debug)]
 pub(super) struct Unrecorded {
-    connections: Gathered<TerminalNo, Connection>,
+    connections: RecordBuffer<TerminalNo, Connection>,
     refusals: Refusals<TerminalNo, Refusal>,
     proposed: Option<(usize, usize)>,
     commands_left: u32,
@@ -33,7 +33,7 @@ pub(super) struct Unrecorded {
 impl Default for Unrecorded {
     fn default() -> Self {
         Self {
-            connections: Gathered::new(Bounds::CONNECTIONS),
+            connections: RecordBuffer::new(Bounds::CONNECTIONS),
             refusals: Refusals::default(),
             proposed: None,
             commands_left: 0,
@@ -47,7 +47,7 @@ impl Unrecorded {
         if !cx.tables.has(Feature::LastConnections) {
             return;
         }
-        let now_ms = cx.tables.true_ms(cx.now.wall_ms);
+        let now_ms = cx.tables.true_ms(cx.now.log_ms);
         let time = |age_ms| now_ms.saturating_sub(age_ms);
         for (app, no, connection) in report.connections {
             if !self.connections.add(app, no, connection.map_times(time)) {
@@ -75,7 +75,7 @@ impl Unrecorded {
 
     /// Handles the result of a command, and proposes the next if it succeeded. The records of a failed
     /// command are dropped: a retry would compete with more important commands.
-    pub(super) fn answered(&mut self, cx: &mut Context, result: &Answer) {
+    pub(super) fn answered(&mut self, cx: &mut Context, result: &ProposalResult) {
         let (connections, refusals) = self.proposed.take().unwrap_or_default();
         if result.is_ok() {
             return self.propose(cx);

@@ -9,14 +9,19 @@ use tables::Applied;
 use tokio::sync::oneshot;
 
 use super::{
-    event::Answer,
+    event::ProposalResult,
     output::{LoggingOut, Waiting},
     recall::Recaller,
 };
 
 impl Recaller<'_> {
     /// Proposes a logout that lists which of the pushes are in flight. They are withheld until its outcome is known.
-    pub(super) fn log_out(&mut self, no: TerminalNo, pushes: Vec<PushId>, reply: oneshot::Sender<Answer>) {
+    pub(super) fn log_out(
+        &mut self,
+        no: TerminalNo,
+        pushes: Vec<PushId>,
+        reply: oneshot::Sender<ProposalResult>,
+    ) {
         let refusal = match self.flight.is_known() {
             false => ProposeError::NotLeader { leader: None },
             true if !self.withheld.begin_log_out(no, pushes.iter().copied().collect()) => ProposeError::Full,
@@ -35,7 +40,7 @@ impl Recaller<'_> {
 
     /// Handles the result of a logout, and retries it if its outcome is unknown. Returns the pushes that are not
     /// withheld any more.
-    pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: Answer) -> Vec<PushId> {
+    pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: ProposalResult) -> Vec<PushId> {
         if let (Err(_), Some(why)) = (&result, out.unknown) {
             // The retries may last as long as an outage, so the caller does not wait for them.
             let _ =

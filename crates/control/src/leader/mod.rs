@@ -96,11 +96,11 @@ use cluster_proto::{
     NodeId, PushId,
     link::{Receipt, SessionReply, SessionReplyBody},
 };
-use fabric_core::link::{Binding, Handed, Who};
+use fabric_core::link::{Binding, InFlightDeliveries, Who};
 use net::Live;
 use tables::{Applied, Meter, Tables};
 
-pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
+pub use self::event::{Action, Caller, Event, LinkId, Now, ProposalResult, Question, TICK_MS, Token};
 pub use self::routes::{LinkRelay, Routes};
 pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, timeouts::Timeouts};
 use self::{
@@ -143,7 +143,7 @@ pub struct Leader {
     roster: Roster,
     cluster: Cluster,
     logins: logins::SentToEdges,
-    proven: owners::Proven,
+    proven: owners::UnrecordedOwners,
     unrecorded: last_connections::Unrecorded,
     bridges: bridges::Bridges,
     drains: Drains,
@@ -161,7 +161,7 @@ pub struct Leader {
     lookups: lookups::Lookups,
     shares: Shares,
     relay: Relay,
-    handed: Handed,
+    handed: InFlightDeliveries,
     withheld: Withheld,
     // Background work.
     periodic_tasks: PeriodicTasks,
@@ -182,7 +182,7 @@ impl Leader {
             roster: Roster::new(&cx),
             cluster: Cluster::new(&cx.tables),
             logins: logins::SentToEdges::new(&cx.tables),
-            proven: owners::Proven::default(),
+            proven: owners::UnrecordedOwners::default(),
             unrecorded: last_connections::Unrecorded::default(),
             bridges: bridges::Bridges::default(),
             drains: Drains::default(),
@@ -197,7 +197,7 @@ impl Leader {
             lookups: lookups::Lookups::default(),
             shares: Shares::after(cx.term.inherited),
             relay: Relay::default(),
-            handed: Handed::default(),
+            handed: InFlightDeliveries::default(),
             withheld: Withheld::default(),
             periodic_tasks: PeriodicTasks::new(now),
             has_deferred_step_failed: false,
@@ -284,7 +284,7 @@ impl Leader {
 
     /// Advances a batch of the waiting Binds and pulls, and the search after an opt-out. Returns whether there is more
     /// to do.
-    pub fn advance_binds(&mut self, now: Now) -> bool {
+    pub fn advance_queued_work(&mut self, now: Now) -> bool {
         self.cx.now = now;
         let meter = Meter::start();
         for key in self.binds.next_turn() {
@@ -313,8 +313,8 @@ impl Leader {
 
     /// Tells the leader that many control frames are queued for it. Heartbeats may be among them, so it restarts the
     /// silence timer of every linked edge.
-    pub fn frames_wait(&mut self, now: Now) {
-        self.roster.edges.frames_wait(now);
+    pub fn restart_silence_timers(&mut self, now: Now) {
+        self.roster.edges.restart_silence_timers(now);
     }
 
     /// Sets whether new pushes are refused, as when the disk is nearly full. Called on every tick.
@@ -329,8 +329,8 @@ impl Leader {
     }
 
     /// Sets whether this leader has lost contact with a quorum. Called on every tick.
-    pub fn set_cut_off(&mut self, cut_off: bool) {
-        self.roster.edges.set_cut_off(cut_off);
+    pub fn set_quorum_lost(&mut self, has_lost_quorum: bool) {
+        self.roster.edges.set_quorum_lost(has_lost_quorum);
     }
 
     /// Records that a period without a leader or a quorum has just ended, so that fallback deadlines are postponed.
@@ -365,7 +365,7 @@ impl Leader {
         self.roster.presence().get(who).copied()
     }
 
-    fn applied(&mut self, token: Token, result: Answer) {
+    fn applied(&mut self, token: Token, result: ProposalResult) {
         let cx = &mut self.cx;
         let Some(waiting) = cx.out.answered(token, &result) else { return };
         match waiting {
@@ -374,7 +374,7 @@ impl Leader {
                     self.welcome(node, link);
                 }
             }
-            Waiting::EdgeEnded(node, life) => self.edge_ended(node, life),
+            Waiting::EdgeEnded(node, incarnation) => self.edge_ended(node, incarnation),
             Waiting::Loss(loss) => {
                 let losses = &mut self.roster.edges.losses;
                 losses.applied(&mut cx.out, loss);
@@ -485,7 +485,7 @@ impl Leader {
         self.lookups.send_recalls(cx, roster);
         roster.follow_day(cx);
         roster.sweep(now);
-        cx.timings.tick(now.wall_ms);
+        cx.timings.tick(now.log_ms);
         self.drains.tick(cx, roster);
         self.bridges.tick(cx, &roster.edges);
         self.dispatcher().continue_if_recorded();
@@ -498,7 +498,7 @@ impl Leader {
         }
     }
 
-    fn bundle_answered(&mut self, bundle: &PublishingBundle, result: &Answer) {
+    fn bundle_answered(&mut self, bundle: &PublishingBundle, result: &ProposalResult) {
         let edges = &self.roster.edges;
         if let Some(node) = edges.node_of(bundle.link) {
             self.binds.publish_answered(self.cx.now, node, bundle.seq);
@@ -506,7 +506,7 @@ impl Leader {
         lanes::bundles::published(&mut self.cx, edges, &self.relay, &mut self.dispatch, bundle, result);
     }
 
-    fn detached(&mut self, link: LinkId, request: u64, key: Key, result: &Answer) {
+    fn detached(&mut self, link: LinkId, request: u64, key: Key, result: &ProposalResult) {
         if result.is_ok() {
             self.postponed.retry(key);
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
@@ -516,7 +516,7 @@ impl Leader {
         self.close(link);
     }
 
-    fn subscriptions_changed(&mut self, change: &Change, result: Answer) {
+    fn subscriptions_changed(&mut self, change: &Change, result: ProposalResult) {
         let Self { cx, roster, .. } = self;
         let changed = self.lanes.changed(cx, &roster.edges, change, result);
         change.paused.into_iter().for_each(|member| self.shares.end_pause(roster, member));
@@ -592,14 +592,14 @@ impl Leader {
         InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares).withdraw(&mut self.cx, push);
     }
 
-    fn recalled(&mut self, push: PushId, result: &Answer) {
+    fn recalled(&mut self, push: PushId, result: &ProposalResult) {
         if self.recaller().answered(push, result) {
             self.decided(push);
         }
         self.lookups.send_recalls(&mut self.cx, &self.roster);
     }
 
-    fn collapsed(&mut self, by: PushId, result: &Answer) {
+    fn collapsed(&mut self, by: PushId, result: &ProposalResult) {
         let flight = InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
         for (push, nos) in collapse::answered(&mut self.cx, &flight, &mut self.withheld, by, result) {
             if nos.intersection_len(self.shares.numbers()) > 0 {

@@ -50,7 +50,7 @@ impl Outages {
             let next_ms = self.next_record_ms.get_or_insert(cx.now.mono_ms);
             if *next_ms <= cx.now.mono_ms
                 && edges.losses.are_applied()
-                && cx.tables.earliest(Queue::Fallback, cx.now.wall_ms).is_some()
+                && cx.tables.earliest(Queue::Fallback, cx.now.log_ms).is_some()
             {
                 *next_ms = cx.now.mono_ms + RECORD_EVERY_MS;
                 record_end(cx, edges);

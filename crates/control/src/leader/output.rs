@@ -12,7 +12,7 @@ use raft_store::{Command, CommandBody};
 use tokio::sync::oneshot;
 
 use super::{
-    event::{Action, Answer, LinkId, Token},
+    event::{Action, LinkId, ProposalResult, Token},
     periodic_tasks::PeriodicTask,
     precedence::Slot,
 };
@@ -43,7 +43,7 @@ pub(super) enum Waiting {
     FailedSteps((LinkId, u64), Vec<ExchangeStep>),
     Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),
-    Cancelled(PushId, oneshot::Sender<Answer>),
+    Cancelled(PushId, oneshot::Sender<ProposalResult>),
     /// A recall without a waiting caller.
     Recalled(PushId),
     LoggedOut(LoggingOut),
@@ -98,7 +98,7 @@ pub(super) struct LoggingOut {
     pub(super) no: TerminalNo,
     /// The pushes to cancel, each with the id under which it is in flight, if it is.
     pub(super) pushes: Vec<(PushId, Option<PushId>)>,
-    pub(super) reply: oneshot::Sender<Answer>,
+    pub(super) reply: oneshot::Sender<ProposalResult>,
     /// Why an earlier attempt has an unknown outcome, if one has.
     pub(super) unknown: Option<raft_store::NoResult>,
 }
@@ -214,7 +214,7 @@ impl Output {
     }
 
     /// Takes the work that waited for a completed proposal. Returns `None` if the proposal failed and will be retried.
-    pub(super) fn answered(&mut self, token: Token, result: &Answer) -> Option<Waiting> {
+    pub(super) fn answered(&mut self, token: Token, result: &ProposalResult) -> Option<Waiting> {
         match self.waiting.answer(token.0)? {
             Waiting::Retried(retried) if result.is_err() => {
                 self.failed.push(*retried);

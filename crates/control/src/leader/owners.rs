@@ -16,9 +16,9 @@ use super::{context::Context, output::Waiting};
 
 /// The terminals that have connected with a credential, and wait to be recorded as owning their ids.
 #[derive(Debug, Default)]
-pub(super) struct Proven(BTreeMap<AppId, Vec<TerminalId>>);
+pub(super) struct UnrecordedOwners(BTreeMap<AppId, Vec<TerminalId>>);
 
-impl Proven {
+impl UnrecordedOwners {
     /// Queues a connecting terminal to be recorded as owning its id, if needed. Issuing the credential normally records
     /// that, unless it was issued before level 8 or a user owned the terminal.
     pub(super) fn note(&mut self, cx: &mut Context, bind: &Bind) {

@@ -239,7 +239,7 @@ impl PeriodicTasks {
         let created = commands.max(pushes);
         let step = Step { limit: self.limit(task), created };
         self.limits.insert(task, pace::next_limit(task.bounds(), step));
-        then.wall_ms
+        then.log_ms
     }
 
     /// Records that the task has proposed a step, and waits for the result.

@@ -14,7 +14,7 @@ use cluster_proto::{
         SessionReply, SessionReplyBody,
     },
 };
-use fabric_core::link::Handed;
+use fabric_core::link::InFlightDeliveries;
 use tables::{OwedRow, RetainedPage, Tables};
 
 use super::{
@@ -77,13 +77,13 @@ impl Pulls {
         &mut self,
         cx: &mut Context,
         roster: &mut Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         quiet: &mut QuietGate,
         offer: Offer<'_>,
         pull: Pull,
     ) -> Option<(TerminalNo, bool)> {
         let PageRequest { no, after, max, .. } = self.is_ready(cx, roster, pull).then_some(pull.request)?;
-        let mut rows = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, max.into(), pull.turn);
+        let mut rows = cx.tables.owed_page(no, after, offer.upto, cx.now.log_ms, max.into(), pull.turn);
         let mut page = self.page(cx, roster, quiet, offer, pull, rows.as_mut())?;
         page.pushes.iter_mut().for_each(|owed| owed.dup = handed.add_one(owed.push, no));
         let live = page.live;
@@ -125,7 +125,7 @@ impl Pulls {
         &mut self,
         cx: &mut Context,
         roster: &mut Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         quiet: &mut QuietGate,
         offer: Offer<'_>,
     ) -> Vec<(TerminalNo, bool)> {
@@ -138,7 +138,7 @@ impl Pulls {
             let requests: Vec<_> = of_link.iter().map(|pull| pull.request).collect();
             let (mut pages, mut small) = (Vec::new(), Vec::new());
             for (pull, mut rows) in
-                of_link.iter().zip(cx.tables.owed_pages(&requests, offer.upto, cx.now.wall_ms))
+                of_link.iter().zip(cx.tables.owed_pages(&requests, offer.upto, cx.now.log_ms))
             {
                 let Some(page) = self.page(cx, roster, quiet, offer, *pull, rows.as_mut()) else { continue };
                 let sent = rows.iter().flatten().take(page.pushes.len());
@@ -310,7 +310,7 @@ pub(super) fn retained(
     if !cx.tables.has_app(ask.app) {
         return cx.out.refuse(link, request, RefuseReason::NotAuthorized);
     }
-    let (RetainedPage { messages, next }, position) = cx.tables.retained_at(ask, cx.now.wall_ms);
+    let (RetainedPage { messages, next }, position) = cx.tables.retained_at(ask, cx.now.log_ms);
     let body = SessionReplyBody::Retained { messages, next };
     dispatch.reply_after(cx, &roster.edges, position, link, SessionReply { request, body });
 }

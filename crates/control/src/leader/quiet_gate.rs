@@ -56,7 +56,7 @@ impl QuietGate {
     /// Returns an app's default quiet hours for [`Self::is_closed_under`], valid during one event. Returns `None` if no
     /// terminal of the app has quiet hours.
     pub(super) fn hours_of(&mut self, cx: &Context, app: AppId) -> Option<AppHours> {
-        self.profiles.begin(&cx.tables, app, cx.now.wall_ms)
+        self.profiles.begin(&cx.tables, app, cx.now.log_ms)
     }
 
     /// Returns whether a terminal is in quiet hours or still has held pushes. Unlike [`Self::is_closed`], this usually
@@ -70,7 +70,7 @@ impl QuietGate {
     }
 
     fn is_closed(&self, cx: &Context, app: AppId, no: TerminalNo) -> bool {
-        self.held.contains(no.0) || quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms)
+        self.held.contains(no.0) || quiet::is_quiet(&cx.tables, app, no, cx.now.log_ms)
     }
 
     /// Removes the terminals that must wait from the targets of a push that obeys quiet hours.
@@ -82,7 +82,7 @@ impl QuietGate {
     ) {
         let all = by_edge.values().fold(TerminalSet::new(), |all, part| all | part).into_bitmap();
         let open = TerminalSet::from(&all - &self.held);
-        self.held |= quiet::among(&cx.tables, app, &open, cx.now.wall_ms).into_bitmap();
+        self.held |= quiet::among(&cx.tables, app, &open, cx.now.log_ms).into_bitmap();
         let held = TerminalSet::from(all & &self.held);
         by_edge.values_mut().for_each(|part| *part -= &held);
     }
@@ -110,7 +110,7 @@ impl QuietGate {
     /// Checks one tick's batch of the held terminals, and returns those whose quiet hours have ended. The caller must
     /// pass them to [`Self::rewind`].
     pub(super) fn review(&mut self, cx: &Context, roster: &Roster) -> TerminalSet {
-        let now_ms = cx.now.wall_ms;
+        let now_ms = cx.now.log_ms;
         if self.review_from.is_none() && !self.held.is_empty() && now_ms >= self.next_review_ms {
             self.review_from = Some(0);
             self.next_review_ms = quiet::next_review_ms(&cx.tables, now_ms, self.held.len());
@@ -176,7 +176,7 @@ impl QuietGate {
 /// recall has ended the QoS 2 exchange of a push, a QoS 1 copy of that push is kept too, because the edge abandons the
 /// push only if it gets both.
 pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
-    if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms) {
+    if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.log_ms) {
         return;
     }
     let obeys =

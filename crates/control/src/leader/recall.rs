@@ -6,7 +6,7 @@ use tables::{Applied, Refusal};
 use tokio::sync::oneshot;
 
 use super::{
-    context::Context, event::Answer, in_flight::InFlightPushes, output::Waiting, withheld::Withheld,
+    context::Context, event::ProposalResult, in_flight::InFlightPushes, output::Waiting, withheld::Withheld,
 };
 
 pub(super) struct Recaller<'a> {
@@ -22,7 +22,7 @@ impl Recaller<'_> {
         app: AppId,
         push: PushId,
         act: Option<Act>,
-        reply: oneshot::Sender<Answer>,
+        reply: oneshot::Sender<ProposalResult>,
     ) {
         if !self.flight.is_known() {
             // The pushes in flight are not known yet. The caller retries, unless it has stopped waiting.
@@ -30,7 +30,7 @@ impl Recaller<'_> {
             return;
         }
         // Check the app before withholding anything. The id of a wave stands for its whole push.
-        let Some((_, push)) = self.cx.tables.whole_push(push).filter(|(of, _)| *of == app) else {
+        let Some((_, push)) = self.cx.tables.app_and_own_id(push).filter(|(of, _)| *of == app) else {
             let _ = reply.send(Ok(Applied::Refused(Refusal::UnknownPush(push))));
             return;
         };
@@ -77,9 +77,9 @@ impl Recaller<'_> {
 
     /// Handles the result of a recall, and returns whether its outcome is now known. After a commit, the tables keep
     /// the push from being sent. After a failure, it is delivered as usual.
-    pub(super) fn answered(&mut self, push: PushId, result: &Answer) -> bool {
+    pub(super) fn answered(&mut self, push: PushId, result: &ProposalResult) -> bool {
         if matches!(result, Err(ProposeError::Unknown(_)))
-            && let Some((app, _)) = self.cx.tables.whole_push(push)
+            && let Some((app, _)) = self.cx.tables.app_and_own_id(push)
         {
             // The command may still be committed with its in-flight set, so keep withholding until a retry is applied.
             let command = self.begin(app, push, None);

@@ -97,7 +97,7 @@ impl Relay {
         let routes = self.routes.0.read();
         for (node, edge) in edges.iter() {
             let Some(link) = edge.live_link() else { continue };
-            let forward = has_shares || routes.filters.any_beside(node);
+            let forward = has_shares || routes.filters.any_other_edge(node);
             let is_news = if forward { self.forwarding.insert(node) } else { self.forwarding.remove(&node) };
             if is_news {
                 cx.out.control(link, LeaderControl::ForwardTransient(forward));
@@ -143,7 +143,7 @@ impl Relay {
                 return tracing::warn!("cannot relay a QoS 0 message, because encoding it failed: {error}");
             }
         };
-        let ttl_ms = expires_at_ms.map(|at_ms| at_ms.saturating_sub(cx.now.wall_ms));
+        let ttl_ms = expires_at_ms.map(|at_ms| at_ms.saturating_sub(cx.now.log_ms));
         let origin = cx.term.leader;
         let app = message.app;
         let topic = message.topic.clone();

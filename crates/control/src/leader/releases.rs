@@ -63,7 +63,7 @@ fn next_apps(cx: &Context, turns: &mut Turns) -> Vec<Option<AppId>> {
 fn ready(cx: &Context, flight: &InFlightPushes<'_>, app: Option<AppId>, limit: usize) -> Vec<(PushId, bool)> {
     let is_known = flight.is_known();
     let due =
-        cx.tables.releases_due(app, cx.now.wall_ms, limit + if is_known { 0 } else { STAGES_SKIPPED_MAX });
+        cx.tables.releases_due(app, cx.now.log_ms, limit + if is_known { 0 } else { STAGES_SKIPPED_MAX });
     due.into_iter().filter(|(_, needs_reached)| is_known || !needs_reached).take(limit).collect()
 }
 
@@ -92,10 +92,10 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     }
     sent |= &rejected_natively(cx, push);
     silent |= &sent;
-    let Some((app, _)) = cx.tables.whole_push(push).filter(|_| cx.tables.obeys_quiet_hours(push)) else {
+    let Some((app, _)) = cx.tables.app_and_own_id(push).filter(|_| cx.tables.obeys_quiet_hours(push)) else {
         return answered + silent.len();
     };
-    let within = |minutes| quiet::recently_among(&cx.tables, app, &silent, cx.now.wall_ms, minutes);
+    let within = |minutes| quiet::recently_among(&cx.tables, app, &silent, cx.now.log_ms, minutes);
     let quiet = within(0);
     let catching_up = (within(CATCH_UP_MINUTES) - &quiet).len();
     let reached: u64 = answered + silent.len() - (quiet - &sent).len();
@@ -106,7 +106,9 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
 /// failure that such terminals can show.
 fn rejected_natively(cx: &Context, push: PushId) -> TerminalSet {
     let rejected = cx.tables.wake_marked(push, Mark::Unwakeable(Unwakeable::MessageRejected));
-    let Some((app, _)) = cx.tables.whole_push(push).filter(|_| !rejected.is_empty()) else { return rejected };
+    let Some((app, _)) = cx.tables.app_and_own_id(push).filter(|_| !rejected.is_empty()) else {
+        return rejected;
+    };
     let native =
         cx.tables.resolve(&Audience::Address(AddressKind::Native), app, "", None, 0).unwrap_or_default();
     &(&rejected & &native) & &cx.tables.targets(push, State::Pending).unwrap_or_default()

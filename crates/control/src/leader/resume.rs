@@ -182,7 +182,7 @@ impl Leader {
                         self.roster.set_live(no, report.epoch, true);
                     }
                 }
-                Ok(Who::Named(..)) => {}
+                Ok(Who::Unnumbered(..)) => {}
                 Err(reason) => {
                     let BindingReport { app, terminal, epoch, .. } = report;
                     if reason == UnbindReason::TakenOver {
@@ -209,7 +209,7 @@ impl Leader {
         let mut dropped = Vec::new();
         for BindingReport { app, terminal, no, .. } in reports {
             let no = no.or_else(|| self.cx.tables.terminal_no(*app, terminal));
-            for who in no.map(Who::Numbered).into_iter().chain([Who::Named(*app, terminal.clone())]) {
+            for who in no.map(Who::Numbered).into_iter().chain([Who::Unnumbered(*app, terminal.clone())]) {
                 dropped.extend(self.roster.drop_unconfirmed(node, &who));
             }
         }
@@ -241,7 +241,7 @@ impl Leader {
 
     /// Returns whether a terminal has to pull from the start, because quiet hours may have held a push that it lacks.
     fn must_rewind(&self, edge: &Restoring, app: AppId, no: TerminalNo) -> bool {
-        let (tables, now_ms) = (&self.cx.tables, self.cx.now.wall_ms);
+        let (tables, now_ms) = (&self.cx.tables, self.cx.now.log_ms);
         let can_rewind =
             self.roster.edges.get(edge.node).is_some_and(|edge| edge.supports(Feature::QuietHours));
         let may_lack_held_push = || {
@@ -332,11 +332,11 @@ fn admit(
         };
         let no =
             tables.terminal_no(report.app, &report.terminal).filter(|no| roster.is_bound(*no) || counts(*no));
-        return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
+        return Ok(no.map_or_else(|| Who::Unnumbered(report.app, report.terminal.clone()), Who::Numbered));
     };
     // If the connection that has the session is bound without a number, compare the epochs instead.
     let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
-    match tables.holders(&[no]).pop().flatten() {
+    match tables.apps_and_ids(&[no]).pop().flatten() {
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => {
             // A registration replaces a client's temporary number and ends its session, so it must reconnect.

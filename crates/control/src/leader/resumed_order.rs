@@ -34,7 +34,8 @@ pub(super) fn restore(
     let is_open = |it: &Outbound| is_own(it) && it.stage != OutboundStage::Received;
     let is_begun = |it: &Outbound| is_own(it) && it.stage.is_begun();
     // A purged push has no priority, and so no place in the order. Its exchange ends even if an edge has its payload.
-    for purged in outbound.iter_mut().filter(|it| is_begun(it) && cx.tables.whole_push(it.push).is_none()) {
+    for purged in outbound.iter_mut().filter(|it| is_begun(it) && cx.tables.app_and_own_id(it.push).is_none())
+    {
         purged.stage = OutboundStage::Received;
     }
     if !outbound.iter().any(is_begun) {
@@ -94,7 +95,7 @@ fn has_qos_0(message: &Message, row: &OwedRow) -> bool {
 
 /// Returns the terminal's pending urgent pushes up to `last.urgent`, and its ordinary ones up to `last.ordinary`.
 fn owed_upto(cx: &Context, no: TerminalNo, last: After) -> Vec<OwedRow> {
-    let page = |after, upto| cx.tables.owed_page(no, after, upto, cx.now.wall_ms, READ_MAX, usize::MAX);
+    let page = |after, upto| cx.tables.owed_page(no, after, upto, cx.now.log_ms, READ_MAX, usize::MAX);
     let urgent = page(After { ordinary: last.urgent, urgent: PushId(0) }, last.urgent);
     let ordinary = page(After { ordinary: PushId(0), urgent: last.ordinary }, last.ordinary);
     urgent.into_iter().chain(ordinary).flatten().collect()

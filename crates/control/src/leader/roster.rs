@@ -69,7 +69,7 @@ pub(super) struct Roster {
 
 impl Roster {
     pub(super) fn new(cx: &Context) -> Self {
-        let seen = Seen::new(cx.tables.day(cx.now.wall_ms));
+        let seen = Seen::new(cx.tables.day(cx.now.log_ms));
         Self {
             edges: Edges::new(cx),
             connected: Connected::new(&cx.tables),
@@ -154,7 +154,7 @@ impl Roster {
         terminal: &TerminalId,
         no: Option<TerminalNo>,
     ) -> Option<(Who, Binding)> {
-        let named = Who::Named(app, terminal.clone());
+        let named = Who::Unnumbered(app, terminal.clone());
         [Some(named), no.map(Who::Numbered)].into_iter().flatten().find_map(|who| {
             let binding = *self.presence.get(&who)?;
             Some((who, binding))
@@ -251,7 +251,7 @@ impl Roster {
     pub(super) fn bind(&mut self, who: Who, binding: Binding) {
         let numbered = match who {
             Who::Numbered(no) => Some(no),
-            Who::Named(..) => None,
+            Who::Unnumbered(..) => None,
         };
         // The epoch is new, so a binding with a higher one can only come from a newer leader. In that case, no edge
         // receives this leader's replies.
@@ -417,8 +417,8 @@ impl Roster {
         terminal: &TerminalId,
         binding: Binding,
     ) -> Result<Option<Binding>, Binding> {
-        // The terminal may also be bound as `Who::Named`, from before it got this number or after it lost it.
-        let named = Who::Named(binding.app, terminal.clone());
+        // The terminal may also be bound as `Who::Unnumbered`, from before it got this number or after it lost it.
+        let named = Who::Unnumbered(binding.app, terminal.clone());
         let unnumbered = self.presence.get(&named).copied().filter(|_| *who != named);
         if let Some(newer) = unnumbered.filter(|other| other.epoch > binding.epoch) {
             return Err(newer);
@@ -436,7 +436,7 @@ impl Roster {
         Ok(elsewhere)
     }
 
-    /// Moves a client's binding from `Who::Named` to the number `no`, so that it can be owed pushes. Returns
+    /// Moves a client's binding from `Who::Unnumbered` to the number `no`, so that it can be owed pushes. Returns
     /// whether there was such a binding. A client gets a number when it is registered, or with its first
     /// replicated subscription.
     pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {

@@ -4,7 +4,7 @@
 use cluster_proto::{TerminalNo, TerminalSet};
 use raft_store::{Command, CommandBody};
 
-use super::{context::Context, event::Answer, output::Waiting};
+use super::{context::Context, event::ProposalResult, output::Waiting};
 
 /// The most blocks of 65,536 terminals in one command, which limits it to 1 MiB.
 const BLOCKS_AT_ONCE_MAX: u32 = 128;
@@ -37,7 +37,7 @@ impl Seen {
         cx: &mut Context,
         connected: impl Iterator<Item = &'a TerminalSet>,
     ) {
-        let day = cx.tables.day(cx.now.wall_ms);
+        let day = cx.tables.day(cx.now.log_ms);
         if day == self.day {
             return;
         }
@@ -54,7 +54,7 @@ impl Seen {
 
     /// Returns the command to propose, if there are terminals to record or an old day to purge.
     pub(super) fn record(&mut self, cx: &Context) -> Option<(CommandBody, Waiting)> {
-        if self.fresh.is_empty() && !cx.tables.seen_old(cx.now.wall_ms) {
+        if self.fresh.is_empty() && !cx.tables.seen_old(cx.now.log_ms) {
             return None;
         }
         let day = self.day;
@@ -68,7 +68,7 @@ impl Seen {
     }
 
     /// Handles the result of a `RecordSeen`, and returns whether to record more at once.
-    pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &Answer) -> bool {
+    pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &ProposalResult) -> bool {
         if day == self.day {
             let into = if result.is_ok() { &mut self.recorded } else { &mut self.fresh };
             *into |= &terminals;

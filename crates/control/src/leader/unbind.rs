@@ -6,7 +6,7 @@ use cluster_proto::{
     command::Holder,
     link::{Registered, SessionReplyBody, Unbind, UnbindReason},
 };
-use fabric_core::link::{Binding, Handed, Who};
+use fabric_core::link::{Binding, InFlightDeliveries, Who};
 use raft_store::{Command, CommandBody};
 use tables::{SessionRecord, effect::NewlyRegistered};
 
@@ -22,7 +22,7 @@ pub(super) struct Unbinder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) binds: &'a BindQueue,
     pub(super) roster: &'a mut Roster,
-    pub(super) handed: &'a Handed,
+    pub(super) handed: &'a InFlightDeliveries,
     pub(super) shares: &'a mut Shares,
 }
 
@@ -83,7 +83,7 @@ impl Unbinder<'_> {
     pub(super) fn terminals_deleted(&mut self, app: AppId, terminals: Vec<(TerminalNo, TerminalId)>) {
         for (no, id) in terminals {
             // Remove the binding now: the id has lost its number, so a later lookup would not find it.
-            for who in [Who::Numbered(no), Who::Named(app, id.clone())] {
+            for who in [Who::Numbered(no), Who::Unnumbered(app, id.clone())] {
                 if let Some(binding) = self.roster.presence().get(&who).copied() {
                     self.close_and_unbind(&who, Some(&id), binding, UnbindReason::Deleted);
                 }
@@ -116,7 +116,7 @@ impl Unbinder<'_> {
         let hinted = terminals.len();
         terminals.retain(|NewlyRegistered { id, former, .. }| {
             former.is_none_or(|no| {
-                let holder = self.cx.tables.holders(&[no]).pop().flatten();
+                let holder = self.cx.tables.apps_and_ids(&[no]).pop().flatten();
                 holder.is_some_and(|(its_app, its_id)| its_app == app && its_id == *id)
             })
         });
@@ -140,7 +140,7 @@ impl Unbinder<'_> {
             }
             for (who, binding) in self.roster.presence().of_app(*app, UNBOUND_PER_STEP.div_ceil(apps.len())) {
                 let id = match &who {
-                    Who::Named(_, id) => Some(id.clone()),
+                    Who::Unnumbered(_, id) => Some(id.clone()),
                     Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),
                 };
                 self.close_and_unbind(&who, id.as_ref(), binding, UnbindReason::Deleted);

@@ -7,7 +7,7 @@
 use cluster_proto::{
     Feature, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
 };
-use fabric_core::link::{Binding, Handed};
+use fabric_core::link::{Binding, InFlightDeliveries};
 use raft_store::CommandBody;
 use tables::{ENTRY_WEIGHT_MAX, weight_of_set};
 
@@ -31,7 +31,7 @@ const EXACT_WEIGHT_MAX: u64 = 16 * ENTRY_WEIGHT_MAX;
 pub(super) struct Unreported<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) roster: &'a mut Roster,
-    pub(super) handed: &'a Handed,
+    pub(super) handed: &'a InFlightDeliveries,
     pub(super) shares: &'a Shares,
 }
 
@@ -84,7 +84,7 @@ impl Unreported<'_> {
 
     /// Records that each of these pushes may have been written to its terminals or shares.
     pub(super) fn record_possibly_written(&mut self, pushes: Vec<(PushId, TerminalSet)>) {
-        if !self.is_possible() {
+        if !self.is_logged_at_this_level() {
             return;
         }
         for items in receipts_by_command(pushes.into_iter().map(unacknowledged)) {
@@ -95,7 +95,7 @@ impl Unreported<'_> {
 
     /// Records the terminals of an edge that is not live, and may never report again.
     fn of_unreachable_edge(&mut self, node: NodeId) {
-        if !self.is_possible() || !self.roster.note_loss_logged(node) {
+        if !self.is_logged_at_this_level() || !self.roster.note_loss_logged(node) {
             return;
         }
         let Some(edge) = self.roster.by_edge().get(&node) else { return };
@@ -116,7 +116,7 @@ impl Unreported<'_> {
     }
 
     fn record_lost(&mut self, terminals: TerminalSet, upto: PushId) {
-        if !self.is_possible() {
+        if !self.is_logged_at_this_level() {
             return;
         }
         for terminals in split(terminals, BLOCKS_PER_COMMAND) {
@@ -126,12 +126,12 @@ impl Unreported<'_> {
     }
 
     fn in_flight_to(&self, terminals: &TerminalSet) -> impl Iterator<Item = (PushId, TerminalSet)> {
-        let is_wanted = self.is_possible() && !terminals.is_empty();
+        let is_wanted = self.is_logged_at_this_level() && !terminals.is_empty();
         let all = self.handed.iter().take_while(move |_| is_wanted);
         all.map(move |(push, holders)| (push, holders & terminals)).filter(|(_, holders)| !holders.is_empty())
     }
 
-    fn is_possible(&self) -> bool {
+    fn is_logged_at_this_level(&self) -> bool {
         self.cx.tables.has(Feature::ExactOutcomes)
     }
 }

@@ -9,7 +9,7 @@ use super::{
     Leader,
     backlog::{self, Oldest},
     collapse, due,
-    event::Answer,
+    event::ProposalResult,
     in_flight::InFlightPushes,
     output::Waiting,
     periodic_tasks::PeriodicTask,
@@ -62,7 +62,7 @@ impl Leader {
     /// Handles the result of a step. If items remain that were due before the step began, the next step follows at
     /// once, since other proposals have had their turn. Newer items wait for the next tick, so that a trickle costs few
     /// log entries.
-    pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &Answer) {
+    pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &ProposalResult) {
         let began_ms = self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.make_due(task);
         if result.is_err() {
@@ -77,7 +77,7 @@ impl Leader {
     }
 
     /// Continues a search with its next page, once all proposals of the last page have completed.
-    pub(super) fn page_answered(&mut self, task: PeriodicTask, result: &Answer) {
+    pub(super) fn page_answered(&mut self, task: PeriodicTask, result: &ProposalResult) {
         self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.make_due_after_pause(self.cx.now, task);
         if result.is_ok() {
@@ -86,7 +86,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn expired(&mut self, task: PeriodicTask, pushes: &[PushId], result: &Answer) {
+    pub(super) fn expired(&mut self, task: PeriodicTask, pushes: &[PushId], result: &ProposalResult) {
         if result.is_ok() {
             for push in pushes {
                 // A push at a local time may have expired in some zones only.
@@ -144,7 +144,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn deferred_answered(&mut self, result: &Answer) {
+    pub(super) fn deferred_answered(&mut self, result: &ProposalResult) {
         // A failed step may still be committed, and the leader then does not learn which terminals it freed.
         // So all waiting pulls and Binds are retried after a failed step, the step that follows it, and the
         // last step.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet, sign_in::HandedPushes};
-use fabric_core::link::Handed;
+use fabric_core::link::InFlightDeliveries;
 use raft_store::{Command, CommandBody};
 use tokio::sync::oneshot;
 
@@ -40,7 +40,7 @@ impl UserChanges {
         &mut self,
         cx: &Context,
         roster: &Roster,
-        handed: &Handed,
+        handed: &InFlightDeliveries,
         dispatched: PushId,
         terminals: TerminalSet,
         proposing: oneshot::Sender<()>,

@@ -205,7 +205,8 @@ fn rejection(handle: &ControlHandle, peer: &Identity, level: Level, hello: &Hell
         // If the tables know this incarnation, end it, so that the edge disconnects its terminals. The edge's
         // next incarnation is never recorded, and so gets a plain refusal, after which the edge pauses before
         // it retries.
-        let incarnation_over = handle.group().tables().last_life(hello.edge) == Some(hello.incarnation);
+        let incarnation_over =
+            handle.group().tables().last_incarnation(hello.edge) == Some(hello.incarnation);
         return Some(LeaderControl::Refused { reason, incarnation_over });
     }
     if leadership.is_leader {

@@ -129,7 +129,7 @@ impl WakeSender {
     }
 
     fn content(&self, wave: PushId) -> Option<Content> {
-        let (_, id) = self.tables.whole_push(wave)?;
+        let (_, id) = self.tables.app_and_own_id(wave)?;
         let push = self.tables.push(wave)?;
         let envelope = Envelope {
             id: self.tables.shown_as(wave)?,

@@ -72,7 +72,7 @@ impl WakeSender {
         if !released.is_empty() {
             // Connected terminals get the push only now, so their grace period begins again.
             let options =
-                self.tables.whole_push(job.id).and_then(|(_, id)| self.tables.wake_status(id).options);
+                self.tables.app_and_own_id(job.id).and_then(|(_, id)| self.tables.wake_status(id).options);
             let grace_ms = options.map_or(0, |options| options.grace_ms);
             self.schedule.extend(job, released.into_bitmap(), self.now_ms + grace_ms);
         }

@@ -67,7 +67,7 @@ pub(super) struct PendingBind {
     terminal: TerminalId,
     credential_issued_at: u64,
     /// The client's address and MQTT protocol level.
-    came: (SocketAddr, u8),
+    peer_and_version: (SocketAddr, u8),
     /// Whether the connection has ended, so that the binding must be released.
     is_over: bool,
     /// The highest epoch of this terminal that the leader has ordered to end while the `Bind` was pending.
@@ -193,7 +193,7 @@ impl Binder<'_> {
 
     /// Sends a Bind to the leader, or refuses the connection. For `follows`, see [`BoundPart::follows`].
     fn bind(&mut self, ask: BindAsk, follows: bool) {
-        let BindAsk { conn, app, terminal, credential_issued_at, came, .. } = ask;
+        let BindAsk { conn, app, terminal, credential_issued_at, peer_and_version, .. } = ask;
         if !self.has_place(app, &terminal) {
             return self.refuse(conn, RefuseReason::Quota);
         }
@@ -227,7 +227,7 @@ impl Binder<'_> {
             app,
             terminal,
             credential_issued_at,
-            came,
+            peer_and_version,
             is_over,
             ended_upto,
             follows,
@@ -297,9 +297,11 @@ impl Binder<'_> {
     }
 
     fn bound(&mut self, bind: PendingBind, bound: Bound, Leftovers { retained, marked }: Leftovers) {
-        let PendingBind { conn, bind_no, app, terminal, credential_issued_at, came, follows, .. } = bind;
-        let arrival =
-            Arrival { address: came.0, protocol_level: came.1, session_present: bound.session_present };
+        let PendingBind {
+            conn, bind_no, app, terminal, credential_issued_at, peer_and_version, follows, ..
+        } = bind;
+        let (address, protocol_level) = peer_and_version;
+        let arrival = Arrival { address, protocol_level, session_present: bound.session_present };
         self.events.connected(self.link, conn, (app, &terminal), bound.epoch, arrival);
         // If an older connection is still bound here, the leader has given up waiting for it to close.
         if let Some(old) = self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound) {
@@ -493,7 +495,7 @@ mod tests {
                 app,
                 terminal: id(terminal),
                 credential_issued_at: 0,
-                came: (SocketAddr::from(([192, 0, 2, 1], 0)), 4),
+                peer_and_version: (SocketAddr::from(([192, 0, 2, 1], 0)), 4),
                 is_over: false,
                 ended_upto: None,
                 follows: false,

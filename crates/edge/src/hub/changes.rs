@@ -76,7 +76,7 @@ impl Changer<'_> {
             SessionAnswer::Reply(_) => Err(RefuseReason::Unavailable),
             // The change is committed, but its response was lost. Send a `Subscribe` without subscriptions, whose
             // response also has the terminal number and the session id.
-            SessionAnswer::Covered => return self.subscribe(change, Vec::new()),
+            SessionAnswer::AlreadyCommitted => return self.subscribe(change, Vec::new()),
         };
         self.respond(&change, result);
     }

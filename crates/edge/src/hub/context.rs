@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_proto::EdgeMs;
 use metrics::counter;
-use net::level::ToldLevel;
+use net::level::ReportedLevel;
 
 use super::{delays::Delays, event::Action, ports::Ports};
 use crate::{
@@ -21,7 +21,7 @@ pub(super) struct Context {
     pub(super) shared: Arc<EdgeShared>,
     pub(super) limits: Arc<Limits>,
     /// The cluster's level as last learned from a leader, shared with the rest of the node.
-    pub(super) level: ToldLevel,
+    pub(super) level: ReportedLevel,
     pub(super) ports: Ports,
     pub(super) delays: Delays,
     pub(super) actions: Vec<Action>,

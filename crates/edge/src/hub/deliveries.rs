@@ -13,7 +13,7 @@ use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
 use super::{bindings::Bindings, context::Context, link::Link, mutes::Mutes, payloads::Payloads};
 use crate::{
     codec::Outgoing,
-    interest::Places,
+    interest::TopicHashes,
     messages::{BundleTimes, DirectPart, OwedPart, PushPart, ShardDelivery, ToShard},
     metadata::Carried,
     timing::Stamp,
@@ -45,12 +45,12 @@ impl Deliverer<'_> {
         });
         let muted = self.mutes.take(head.id());
         let other_audience = self.mutes.take_other_audience(head.id());
-        let places = message.as_ref().and_then(|message| Places::of(message.message()));
+        let hashes = message.as_ref().and_then(|message| TopicHashes::of(message.message()));
         // A large message is sent to the shard separately, like a fetched one. A session then keeps it in
         // memory only if it is the next to be written.
         let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
         for (shard, targets) in (0u16..).zip(self.bindings.split(&targets)) {
-            let may_match = || self.cx.shared.interest(shard).may_match(places.as_ref());
+            let may_match = || self.cx.shared.interest(shard).may_match(hashes.as_ref());
             if targets.is_empty() && !(best_effort && may_match()) {
                 continue;
             }
@@ -92,11 +92,12 @@ impl Deliverer<'_> {
         for (index, (push, message)) in pushes.iter().enumerate() {
             let DirectPush { target, marked, best_effort, expires_at_ms: expires_in_log, .. } = *push;
             let (head, own) = (clock.edge_head(push.head()), self.bindings.shard_of(target));
-            let places = (best_effort && has_best_effort).then(|| Places::at(message.app(), message.topic()));
+            let hashes =
+                (best_effort && has_best_effort).then(|| TopicHashes::at(message.app(), message.topic()));
             for (shard, parts) in (0u16..).zip(&mut by_shard) {
                 let target = (own == Some(shard)).then_some(target);
                 if target.is_some()
-                    || (places.is_some() && self.cx.shared.interest(shard).may_match(places.as_ref()))
+                    || (hashes.is_some() && self.cx.shared.interest(shard).may_match(hashes.as_ref()))
                 {
                     parts.push((index, DirectPart { head, expires_in_log, target, marked, best_effort }));
                 }

@@ -7,7 +7,7 @@ use cluster_proto::{
     link::EdgeControl,
 };
 use fabric_core::{
-    link::gathered::{Bounds, Gathered, Refusals},
+    link::record_buffer::{Bounds, RecordBuffer, Refusals},
     mqtt::{CloseCause, Denial, Reason},
 };
 
@@ -22,13 +22,13 @@ const REFUSALS_MAX: usize = 500;
 /// The records that have not been reported yet, with times on the edge's clock.
 #[derive(Debug)]
 pub(super) struct Unreported {
-    connections: Gathered<TerminalNo, Connection>,
+    connections: RecordBuffer<TerminalNo, Connection>,
     refusals: Refusals<TerminalId, Refusal>,
 }
 
 impl Default for Unreported {
     fn default() -> Self {
-        Self { connections: Gathered::new(Bounds::CONNECTIONS), refusals: Refusals::default() }
+        Self { connections: RecordBuffer::new(Bounds::CONNECTIONS), refusals: Refusals::default() }
     }
 }
 

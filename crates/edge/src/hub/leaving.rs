@@ -76,11 +76,11 @@ impl Leaving {
         if self.sent_intake.replace(intake) != Some(intake) {
             cx.shared.set_refusing(intake.refuses);
             // Without a leader, the report is sent after the next Welcome.
-            if guidance == Guidance::Led {
+            if guidance == Guidance::Paced {
                 link.send_control(cx, EdgeControl::Intake(intake));
             }
         }
-        if intake.stops && guidance == Guidance::Unled {
+        if intake.stops && guidance == Guidance::Unpaced {
             // A leader of version 0.1.0 understands only `Draining`, not `Intake`.
             if link.machine.state() != EdgeState::Draining {
                 link.machine.drain();
@@ -97,11 +97,11 @@ impl Leaving {
     fn guidance(&self, link: &Link) -> Guidance {
         let is_welcome = link.is_welcome() || link.machine.state() == EdgeState::Draining;
         if self.is_isolated {
-            Guidance::CutOff
+            Guidance::Isolated
         } else if is_welcome && link.supports(Feature::Drains) {
-            Guidance::Led
+            Guidance::Paced
         } else if link.is_open() && link.machine.is_live() {
-            Guidance::Unled
+            Guidance::Unpaced
         } else {
             Guidance::Searching
         }

@@ -201,7 +201,7 @@ impl Linked {
         // Forget which events the apps have selected. A restored cluster that never had any sends no frame
         // that would clear them.
         self.link.shared.set_choices(Default::default());
-        self.link.machine.start_new_life(cx.now_ms, incarnation);
+        self.link.machine.start_incarnation(cx.now_ms, incarnation);
     }
 
     /// Returns when an edge that shuts down may exit.

@@ -61,7 +61,7 @@ use fabric_core::{
     sys::is_sys,
 };
 use metrics::{counter, gauge};
-use net::level::ToldLevel;
+use net::level::ReportedLevel;
 
 use self::{
     context::Context,
@@ -104,7 +104,7 @@ pub(crate) struct HubOptions {
     pub(crate) listeners: Vec<Kind>,
     pub(crate) configuration: Option<Arc<dyn Configuration>>,
     pub(crate) control_seeds: Vec<String>,
-    pub(crate) level: ToldLevel,
+    pub(crate) level: ReportedLevel,
 }
 
 #[derive(Debug)]
@@ -367,7 +367,7 @@ impl Hub {
                 EdgeOutput::Welcomed(welcome) => self.welcomed(welcome),
                 EdgeOutput::Live => self.went_live(),
                 EdgeOutput::Lost => self.lost(),
-                EdgeOutput::StartNewLife { reason } => {
+                EdgeOutput::StartIncarnation { reason } => {
                     tracing::warn!(
                         reason,
                         "the leader declared this edge dead, or lost data; closing all connections"
@@ -523,7 +523,7 @@ impl Hub {
         let Some(ending) = self.linked.ending.as_mut() else { return };
         ending.awaited = ending.awaited.saturating_sub(1);
         if ending.awaited == 0 && !ending.is_stopping {
-            let incarnation = self.linked.link.machine.next_life(self.wall_ms);
+            let incarnation = self.linked.link.machine.next_incarnation(self.wall_ms);
             tracing::info!(%incarnation, "the edge starts a new incarnation");
             self.linked.reincarnate(&self.cx, incarnation);
         }

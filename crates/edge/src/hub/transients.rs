@@ -14,7 +14,7 @@ use metrics::counter;
 use super::{bindings::Bindings, context::Context, event::ToLeader, link::Link};
 use crate::{
     codec::Outgoing,
-    interest::Places,
+    interest::TopicHashes,
     messages::{ConnId, ToShard, Untracked},
     metrics as names,
 };
@@ -128,9 +128,9 @@ pub(super) fn receive(cx: &mut Context, bindings: &Bindings, transient: Transien
 }
 
 fn send_to_shards(cx: &mut Context, message: &Untracked) {
-    let places = Places::of(message.message.message());
+    let hashes = TopicHashes::of(message.message.message());
     for shard in (0u16..).take(cx.ports.len()) {
-        if cx.shared.interest(shard).may_match(places.as_ref()) {
+        if cx.shared.interest(shard).may_match(hashes.as_ref()) {
             cx.send_untracked(shard, ToShard::Transient(message.clone()));
         }
     }

@@ -45,7 +45,7 @@ pub(crate) struct Logins {
     /// The latest [`cluster_proto::login::LoginCounts::voided`]; `None` until a leader has sent it.
     voided: watch::Sender<Option<u64>>,
     /// Whether a leader has sent the policy. Until then, no client is admitted.
-    is_told: watch::Sender<bool>,
+    has_policy: watch::Sender<bool>,
     has_sign_outs: AtomicBool,
     login_worker: OnceLock<LoginWorker>,
 }
@@ -63,7 +63,7 @@ impl Logins {
         self.policy.load()
     }
 
-    pub(crate) fn is_told(&self) -> bool {
+    pub(crate) fn has_policy(&self) -> bool {
         self.generation.get() > 0
     }
 
@@ -101,7 +101,7 @@ impl Logins {
             !changed.is_empty() || old.revoked != new.revoked || old.chain.ids().any(|id| !ids.contains(&id));
         self.policy.store(new);
         self.generation.raise(None);
-        self.is_told.send_replace(true);
+        self.has_policy.send_replace(true);
         concerns.then_some(changed)
     }
 

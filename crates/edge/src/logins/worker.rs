@@ -94,7 +94,7 @@ impl LoginWorker {
         let generation = logins.generation.get();
         let policy = logins.policy.load_full();
         let decider = Arc::clone(&self.decider);
-        let mut is_told = logins.is_told.subscribe();
+        let mut has_policy = logins.has_policy.subscribe();
         // Health: serves one inbound connection.
         runtime.spawn(async move {
             let mut attribution = Attribution::Unknown;
@@ -103,7 +103,7 @@ impl LoginWorker {
                     return decider.decide(&policy, &job, &mut attribution).await;
                 }
                 // The first policy raises the generation, so the shard retries. An error means that the edge stops.
-                let _ = is_told.wait_for(|is_told| *is_told).await;
+                let _ = has_policy.wait_for(|has_policy| *has_policy).await;
                 Err(AuthRefusal::Unavailable)
             };
             let result = timeout(decider.within, decision).await;

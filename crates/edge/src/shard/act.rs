@@ -176,7 +176,7 @@ impl<T: Transport> Shard<T> {
             session_expiry_s,
             own_rules: will.as_ref().and_then(|_| grant.own_rules()).map(Box::new),
             will,
-            came: (connection.socket.peer(), connection.session.version().level()),
+            peer_and_version: (connection.socket.peer(), connection.session.version().level()),
         };
         if connection.session.wants_metadata() {
             self.tell_hub(ToHub::WatchRecalls);

@@ -39,7 +39,7 @@ impl<T: Transport> Shard<T> {
         }
         let shown =
             self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
-        let certified = shown.filter(|_| self.limits.certificates_let_in);
+        let certified = shown.filter(|_| self.limits.certificates_authenticate);
         let now_ms = self.now_ms;
         let wall_s = self.wall_s;
         let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
@@ -61,7 +61,7 @@ impl<T: Transport> Shard<T> {
     pub(super) fn reauthenticate(&mut self, slot: u32, token: Bytes) {
         let own = self.authenticator.reauthenticate(&self.shared, &token, self.now_ms, self.wall_s);
         let Some(grant) = self.grant_of(slot) else { return };
-        let (client_id, user) = match grant.login.as_ref().map(|login| &login.said) {
+        let (client_id, user) = match grant.login.as_ref().map(|login| &login.connect_identity) {
             Some((client_id, user)) => (&**client_id, user.as_deref().map(str::to_owned)),
             None => (grant.terminal.as_str(), None),
         };
@@ -82,18 +82,20 @@ impl<T: Transport> Shard<T> {
         let socket = &self.connections.get(slot as usize)?.socket;
         let is_open = password.is_none() || *own == Err(AuthRefusal::BadCredential);
         let logins = &self.shared.logins;
-        (is_open && (!logins.is_told() || logins.policy().chain.asks(socket.kind(), client_id))).then(|| {
-            Attempt {
-                is_id_assigned: false,
-                listener: socket.kind(),
-                peer: socket.peer(),
-                client_id: client_id.to_owned(),
-                user,
-                // Copied, so that the attempt does not keep the shard's read buffer alive.
-                password: password.map(|password| Bytes::copy_from_slice(&password)),
-                certificates: socket.certificates().to_vec(),
-            }
-        })
+        (is_open && (!logins.has_policy() || logins.policy().chain.asks(socket.kind(), client_id))).then(
+            || {
+                Attempt {
+                    is_id_assigned: false,
+                    listener: socket.kind(),
+                    peer: socket.peer(),
+                    client_id: client_id.to_owned(),
+                    user,
+                    // Copied, so that the attempt does not keep the shard's read buffer alive.
+                    password: password.map(|password| Bytes::copy_from_slice(&password)),
+                    certificates: socket.certificates().to_vec(),
+                }
+            },
+        )
     }
 
     fn decide(
@@ -103,8 +105,8 @@ impl<T: Transport> Shard<T> {
         attempt: Option<Attempt>,
         mut own: Result<Grant, AuthRefusal>,
     ) {
-        let is_told = self.shared.logins.is_told();
-        // Read `is_told` first: once the edge has the login policy, it also has the cluster's TLS rules. A
+        let has_policy = self.shared.logins.has_policy();
+        // Read `has_policy` first: once the edge has the login policy, it also has the cluster's TLS rules. A
         // terminal whose handshake used other rules is refused, and reconnects under the current ones.
         if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
@@ -121,16 +123,16 @@ impl<T: Transport> Shard<T> {
         if purpose == Purpose::Connect && own.as_ref().is_ok_and(is_bridge) {
             return self.conclude(slot, purpose, Err(AuthRefusal::NotAuthorized));
         }
-        if own == Err(AuthRefusal::Unavailable) && !is_told {
+        if own == Err(AuthRefusal::Unavailable) && !has_policy {
             return self.conclude(slot, purpose, own);
         }
         let attempt =
-            attempt.filter(|attempt| !is_told || policy.chain.asks(attempt.listener, &attempt.client_id));
+            attempt.filter(|attempt| !has_policy || policy.chain.asks(attempt.listener, &attempt.client_id));
         let needs_leader = |grant: &Grant| {
             policy.needs_attributes(grant)
                 || (purpose == Purpose::Connect && self.shared.logins.needs_admission(grant))
         };
-        if is_told && attempt.is_none() && !own.as_ref().is_ok_and(needs_leader) {
+        if has_policy && attempt.is_none() && !own.as_ref().is_ok_and(needs_leader) {
             own.iter_mut().for_each(|grant| policy.apply_rules(grant, &Attributes::default()));
             return self.conclude(slot, purpose, own);
         }
@@ -153,7 +155,8 @@ impl<T: Transport> Shard<T> {
                 }
                 _ if !is_current => self.decide(conn.slot, purpose, attempt, otherwise),
                 _ => {
-                    let result = result.and_then(|grant| self.authenticator.still(&self.shared, grant));
+                    let result =
+                        result.and_then(|grant| self.authenticator.recheck_grant(&self.shared, grant));
                     if purpose == Purpose::Connect {
                         self.record_attribution(conn.slot, &attribution, attempt.as_ref(), &result);
                     }

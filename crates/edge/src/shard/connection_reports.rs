@@ -34,7 +34,7 @@ impl<T: Transport> Shard<T> {
                 return self.set_claim(slot, whose, grant.credential_issued_at != 0);
             }
             (Err(AuthRefusal::Denied(_) | AuthRefusal::NotAuthorized), Some(token)) => {
-                self.authenticator.holder(&self.shared, token)
+                self.authenticator.signed_terminal(&self.shared, token)
             }
             (Err(AuthRefusal::Denied(_)), None) => {
                 let name = self.certificate_of(slot).and_then(|shown| shown.common_name.as_deref());

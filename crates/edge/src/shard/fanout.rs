@@ -212,7 +212,7 @@ impl<T: Transport> Shard<T> {
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
         let Some(slot) = self.linked.slot_of(member) else {
             let Some(shared) = queued.shared else { return };
-            let receipt = (queued.head.id(), shared.returned(), shared.share);
+            let receipt = (queued.head.id(), shared.not_written_outcome(), shared.share);
             return to_hub::add_share_receipt(&mut self.to_hub, (member, None), Some(receipt));
         };
         if queued.message.is_none() {

@@ -324,7 +324,7 @@ impl<T: Transport> Shard<T> {
             let void = grant.credential_issued_at != 0 && grant.credential_issued_at <= issued_until;
             if grant.app == app && named && void {
                 self.with_session(slot, |session, _, out| {
-                    session.close_void(crate::auth::denial(issued_until), out)
+                    session.close_revoked(crate::auth::denial(issued_until), out)
                 });
             }
         }

@@ -22,7 +22,7 @@ impl<T: Transport> Shard<T> {
             return;
         }
         self.connections[slot as usize].last_reads.get_or_insert(0);
-        self.with_session(slot, |session, at, out| session.hurry(at, out));
+        self.with_session(slot, |session, at, out| session.stop_deferring(at, out));
         self.resume_reading(slot);
         self.deliver_burst();
     }
@@ -33,7 +33,9 @@ impl<T: Transport> Shard<T> {
     pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
-        if is_first && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true) {
+        if is_first
+            && self.with_session(slot, |session, at, out| session.stop_deferring(at, out)) == Some(true)
+        {
             self.resume_reading(slot);
             self.read_after_takeover(slot, serial);
         } else {

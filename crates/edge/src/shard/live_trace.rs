@@ -179,7 +179,7 @@ impl<T: Transport> Shard<T> {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let socket = &connection.socket;
         let logins = &self.shared.logins;
-        let has_steps = !logins.is_told()
+        let has_steps = !logins.has_policy()
             || logins.policy().chain.asks(socket.kind(), &connect.client_id)
             || (connect.client_id.is_empty() && logins.policy().chain.ids().next().is_some());
         // A login step may take the terminal id from a token's claim instead of the client id.

@@ -309,7 +309,7 @@ impl<T: Transport> Shard<T> {
         !self.ready.is_empty() || self.recheck.has_work()
     }
 
-    pub(crate) fn has_news_for_hub(&self) -> bool {
+    pub(crate) fn has_messages_for_hub(&self) -> bool {
         !self.to_hub.is_empty()
     }
 
@@ -326,7 +326,7 @@ impl<T: Transport> Shard<T> {
     }
 
     pub(crate) fn take_for_hub(&mut self) -> Option<Vec<ToHub>> {
-        self.has_news_for_hub().then(|| std::mem::take(&mut self.to_hub))
+        self.has_messages_for_hub().then(|| std::mem::take(&mut self.to_hub))
     }
 
     /// Records how long the pushes of the last batch took to be written. Called after every batch.

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     clock,
-    connection_limiter::{Handshake, Place, RejectReason},
+    connection_limiter::{Handshake, LimiterEntry, RejectReason},
     inbox::{InboxServer, Peer},
     listener::Kind,
     shared::EdgeShared,
@@ -68,7 +68,7 @@ struct InboxConnection {
     tls: Option<Box<ServerConnection>>,
     tls_rules_no: Option<u32>,
     unread: BytesMut,
-    place: Place,
+    place: LimiterEntry,
 }
 
 /// Why a connection ends before MQTT begins.
@@ -152,7 +152,7 @@ impl Entrance {
         let proxies = &self.shared.proxies;
         let is_forwarded = proxies.forwards(self.kind, *peer);
         let enter = |peer| self.shared.limiter.enter(peer, clock::now_ms());
-        let mut place = if is_forwarded { Place::uncounted(*peer) } else { enter(*peer)? };
+        let mut place = if is_forwarded { LimiterEntry::uncounted(*peer) } else { enter(*peer)? };
         let (mut tls, mut tls_rules_no) = (None, None);
         if let Some(slot) = &self.tls {
             let terminals = slot.terminals().ok_or_else(|| Stopped::Tls(Cause::NotServed.into()))?;

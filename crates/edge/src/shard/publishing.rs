@@ -26,7 +26,8 @@ pub(super) struct Published {
 
 impl<T: Transport> Shard<T> {
     pub(super) fn accept(&mut self, slot: u32, incoming: Incoming) {
-        let Incoming { request, mut message, ttl_ms, exchange, previous, is_chained } = incoming;
+        let Incoming { request, mut message, ttl_ms, exchange, previous, refusal_closes: is_chained } =
+            incoming;
         self.counters.published[message.qos as usize].add(1);
         self.fence(slot);
         self.await_commit(slot);

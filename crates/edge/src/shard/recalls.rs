@@ -8,7 +8,7 @@ use cluster_proto::{
 use fabric_core::mqtt::{CloseCause, RequestNo};
 
 use super::{GATHERED_TRANSIENT_MAX, Shard, Transport};
-use crate::messages::{ConnId, ShownList, ToHub};
+use crate::messages::{ConnId, ShownPushIds, ToHub};
 
 impl<T: Transport> Shard<T> {
     pub(super) fn recalled(&mut self, recall: Recall, targets: &TerminalSet) {
@@ -24,7 +24,7 @@ impl<T: Transport> Shard<T> {
         let Some(no) = self.no_of(slot) else { return };
         if request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX {
             self.ask(slot, |conn, app, _| {
-                ToHub::CheckShown(Box::new(ShownList { conn, request, app, no, pushes }))
+                ToHub::CheckShown(Box::new(ShownPushIds { conn, request, app, no, pushes }))
             });
         }
     }

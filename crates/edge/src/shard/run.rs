@@ -25,7 +25,7 @@ use super::{
 use crate::{
     bridges::Seat,
     clock::{self, Now},
-    connection_limiter::{Place, RejectReason},
+    connection_limiter::{LimiterEntry, RejectReason},
     inbox::InboxServer,
     listener::Bound,
     messages::{ToHub, ToShard},
@@ -152,7 +152,7 @@ impl Driver {
         let Some(bridges) = &mut self.bridges else { return };
         for (tcp, grant) in received(bridges, cx, BATCHES_MAX) {
             let Ok(peer) = tcp.peer_addr() else { continue };
-            let mut socket = Socket::new(TcpStream::from_std(tcp), None, Place::uncounted(peer), None);
+            let mut socket = Socket::new(TcpStream::from_std(tcp), None, LimiterEntry::uncounted(peer), None);
             if register(&mut socket, &self.poller, &self.shard).is_ok() {
                 self.shard.seat_bridge(clock::now(), socket, *grant);
             }
@@ -186,7 +186,7 @@ impl Driver {
     /// Sends the queued messages to the hub if its channel has room. If not, they accumulate, so a busier hub
     /// gets larger batches.
     fn tell_hub(&mut self, cx: &mut Context<'_>) {
-        if self.shard.has_news_for_hub()
+        if self.shard.has_messages_for_hub()
             && let Poll::Ready(Ok(())) = self.hub.poll_reserve(cx)
             && let Some(batch) = self.shard.take_for_hub()
         {

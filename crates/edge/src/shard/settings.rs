@@ -53,7 +53,9 @@ impl<T: Transport> Shard<T> {
 
     /// Returns whether the grant is based only on a certificate, and certificates no longer authenticate terminals.
     pub(super) fn has_lost_identity(&self, slot: u32, grant: &Grant) -> bool {
-        !self.limits.certificates_let_in && is_by_certificate(grant) && self.certificate_of(slot).is_some()
+        !self.limits.certificates_authenticate
+            && is_by_certificate(grant)
+            && self.certificate_of(slot).is_some()
     }
 
     pub(super) fn settings_changed(&mut self) {

@@ -6,7 +6,7 @@ use cluster_proto::{AppId, Message};
 use fabric_core::mqtt::MessageHandle as _;
 
 use crate::{
-    interest::{Interest, Places},
+    interest::{Interest, TopicHashes},
     messages::{ToShard, Untracked},
     shared::EdgeShared,
 };
@@ -14,8 +14,9 @@ use crate::{
 pub(super) struct Siblings {
     all: Vec<Sibling>,
     own: Arc<Interest>,
-    /// The app and topic of the last message, with their cached `Places`. The next message often has the same topic.
-    last: (AppId, String, Places),
+    /// The app and topic of the last message, with their cached `TopicHashes`. The next message often has the same
+    /// topic.
+    last: (AppId, String, TopicHashes),
 }
 
 struct Sibling {
@@ -31,33 +32,33 @@ impl Siblings {
         Self {
             all: (0u16..).take(shared.shards()).filter(|index| *index != own).map(sibling).collect(),
             own: Arc::clone(shared.interest(own)),
-            last: (AppId::DEFAULT, String::new(), Places::at(AppId::DEFAULT, "")),
+            last: (AppId::DEFAULT, String::new(), TopicHashes::at(AppId::DEFAULT, "")),
         }
     }
 
     /// Adds a message for the shards that may have subscribers, and returns it if this shard is one of them.
     #[inline]
     pub(super) fn add(&mut self, untracked: Untracked) -> Option<Untracked> {
-        let places = self.places_of(untracked.message.message());
-        let mut wanting = self.all.iter_mut().filter(|sibling| sibling.interest.may_match(places.as_ref()));
+        let hashes = self.hashes_of(untracked.message.message());
+        let mut wanting = self.all.iter_mut().filter(|sibling| sibling.interest.may_match(hashes.as_ref()));
         // If this shard has no subscribers, one other shard gets the original instead of a clone, which saves
         // two atomic operations.
-        let first = (!self.own.may_match(places.as_ref())).then(|| wanting.next());
+        let first = (!self.own.may_match(hashes.as_ref())).then(|| wanting.next());
         wanting.for_each(|sibling| sibling.messages.push(ToShard::Transient(untracked.clone())));
         let Some(first) = first else { return Some(untracked) };
         first?.messages.push(ToShard::Transient(untracked));
         None
     }
 
-    /// Like [`Places::of`], but cached.
+    /// Like [`TopicHashes::of`], but cached.
     #[inline]
-    fn places_of(&mut self, message: &Message) -> Option<Places> {
-        let (app, topic, places) = &mut self.last;
+    fn hashes_of(&mut self, message: &Message) -> Option<TopicHashes> {
+        let (app, topic, hashes) = &mut self.last;
         if message.retain || *app != message.app || *topic != message.topic {
-            (*places, *app) = (Places::of(message)?, message.app);
+            (*hashes, *app) = (TopicHashes::of(message)?, message.app);
             topic.clone_from(&message.topic);
         }
-        Some(*places)
+        Some(*hashes)
     }
 
     pub(super) fn take(&mut self) -> impl Iterator<Item = (u16, Vec<ToShard>)> + '_ {

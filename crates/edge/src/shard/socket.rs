@@ -10,7 +10,7 @@ use rustls::{ServerConnection, pki_types::CertificateDer};
 use tungstenite::protocol::frame::coding::CloseCode;
 
 use super::{stream::Stream, tcp::Tcp, transport::Transport, websocket::WebSocket};
-use crate::{connection_limiter::Place, listener::Kind};
+use crate::{connection_limiter::LimiterEntry, listener::Kind};
 
 /// The maximum number of consecutive reads that yield WebSocket frames but no MQTT bytes.
 const READS_MAX: usize = 4;
@@ -26,7 +26,7 @@ pub(crate) struct Socket {
     /// The number of the client certificate rules that the TLS handshake used, if there was one.
     pub(super) tls_rules_no: u32,
     /// The connection's entry in the connection limiter, which is released on drop.
-    place: Place,
+    place: LimiterEntry,
 }
 
 impl Socket {
@@ -34,7 +34,7 @@ impl Socket {
     pub(super) fn new(
         tcp: TcpStream,
         tls: Option<Box<ServerConnection>>,
-        place: Place,
+        place: LimiterEntry,
         frame_len_max: Option<u64>,
     ) -> Self {
         let stream = Stream::new(Tcp::new(tcp), tls);

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::{burst::Transient, out_buffer::Written, socket::Socket, *};
 use crate::{
     Limits, clock,
-    connection_limiter::Place,
+    connection_limiter::LimiterEntry,
     messages::{BoundPart, ClosedPart, LinkNo, OwedPart, PushPart, ShardDelivery, ToShard},
 };
 
@@ -42,7 +42,7 @@ async fn settle() {
 
 fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
     let (client, tcp) = tcp::connected_pair();
-    let place = Place::uncounted(tcp.peer_addr().expect("address"));
+    let place = LimiterEntry::uncounted(tcp.peer_addr().expect("address"));
     (client, Socket::new(tcp, None, place, frame_len_max))
 }
 

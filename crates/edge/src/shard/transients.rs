@@ -113,7 +113,7 @@ impl<T: Transport> Shard<T> {
             let own = *publisher == Some(slot);
             let at = Moment { ms: self.now_ms, room: self.room_for_untracked(slot) };
             let Some(connection) = self.connections.get_mut(slot as usize) else { break };
-            if order.is_set() && connection.session.holds_back(at, message.message(), order.after) {
+            if order.is_set() && connection.session.must_queue(at, message.message(), order.after) {
                 self.queue_untracked(slot, transient, matching);
                 continue;
             }

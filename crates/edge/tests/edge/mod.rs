@@ -435,16 +435,16 @@ async fn without_a_leader_connect_waits_and_is_then_refused_as_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_edge_declared_ended_closes_every_terminal_and_begins_a_new_life() {
+async fn an_edge_declared_ended_closes_every_terminal_and_begins_a_new_incarnation() {
     let fixture = Fixture::new().await;
     let connect = connect(V5, "tv");
     let mut client = fixture.open(&connect);
     client.publish("a", "x", 1);
-    let first_life = fixture.leader.with(|log| log.incarnation);
+    let first_incarnation = fixture.leader.with(|log| log.incarnation);
     let reason = "declared ended".to_owned();
     fixture.leader.control(LeaderControl::Refused { reason, incarnation_over: true });
     client.is_thrown_out(&[0x89]);
-    fixture.leader.until("a new life", |log| log.incarnation > first_life).await;
+    fixture.leader.until("a new incarnation", |log| log.incarnation > first_incarnation).await;
     let mut client = fixture.open(&connect);
     assert!(client.publish("a", "y", 1) < 0x80, "its lanes count from 1 again");
 }

@@ -38,7 +38,7 @@ struct Setting {
     packet_len_max: Option<u32>,
     proxy_protocol: bool,
     /// Instead of anonymous access.
-    certificates_let_in: bool,
+    certificates_authenticate: bool,
     /// Certificates by name, and of clients; made in the directory of the fixture.
     tls: Option<fn(&Path) -> TerminalTls>,
 }
@@ -87,10 +87,10 @@ impl Fixture {
             },
             control_seeds: vec![leader.address.to_string()],
             shards: 2,
-            anonymous: !setting.certificates_let_in,
+            anonymous: !setting.certificates_authenticate,
             limits: Limits {
                 limiter: setting.limiter,
-                certificates_let_in: setting.certificates_let_in,
+                certificates_authenticate: setting.certificates_authenticate,
                 session,
                 ..Limits::default()
             },

@@ -132,9 +132,9 @@ fn with_clients(dir: &std::path::Path, required: bool) -> TerminalTls {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_lets_a_terminal_in_by_its_name_where_that_is_configured() {
     let tls: fn(&std::path::Path) -> TerminalTls = |dir| with_clients(dir, false);
-    for certificates_let_in in [true, false] {
+    for certificates_authenticate in [true, false] {
         let fixture =
-            Fixture::with(Setting { tls: Some(tls), certificates_let_in, ..Setting::default() }).await;
+            Fixture::with(Setting { tls: Some(tls), certificates_authenticate, ..Setting::default() }).await;
         block_in_place(|| {
             let (ca, address) = (fixture.ca(), fixture.address(Kind::Tls));
             let paths = CertificatePaths::in_dir(&fixture.dir.path().join("clients"), "node-7");
@@ -148,9 +148,9 @@ async fn a_certificate_lets_a_terminal_in_by_its_name_where_that_is_configured()
             };
             assert_eq!(answer(Some(&paths), "Carillon node 7"), 0);
             // Without the setting it is no more than a second lock, and these are anonymous clients.
-            let refused = u8::from(certificates_let_in) * 5;
+            let refused = u8::from(certificates_authenticate) * 5;
             assert_eq!(answer(Some(&paths), "somebody-else"), refused);
-            assert_eq!(answer(None, "Carillon node 7") != 0, certificates_let_in);
+            assert_eq!(answer(None, "Carillon node 7") != 0, certificates_authenticate);
         });
     }
 }

@@ -16,20 +16,20 @@ const UNLED_PER_TICK: u64 = AT_ONCE;
 /// How long a stopping edge waits for a leader before it uses the fixed pace. Waiting is worthwhile, because
 /// a disconnected terminal cannot reconnect while there is no leader.
 const LEADER_AWAITED_MS: u64 = 3_000;
-/// The time within which an edge disconnects all its terminals after [`Guidance::CutOff`].
+/// The time within which an edge disconnects all its terminals after [`Guidance::Isolated`].
 const CUT_OFF_WITHIN_MS: u64 = 30_000;
 
 /// Whether the edge has a leader that paces its disconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guidance {
     /// The edge is linked to a leader that sets the pace.
-    Led,
+    Paced,
     /// The edge is linked to a leader that speaks only the protocol of version 0.1.0, and sets no pace.
-    Unled,
+    Unpaced,
     /// The edge is looking for a leader.
     Searching,
     /// The edge has reached no control node for so long that its terminals should move to another edge.
-    CutOff,
+    Isolated,
 }
 
 /// The state of an edge that may have to give up its terminals: whether it refuses CONNECT, and how many connections it
@@ -137,8 +137,8 @@ impl Departure {
     /// Advances the time, and returns how many terminals the edge must disconnect now without an order from the leader.
     pub fn poll(&mut self, now_ms: EdgeMs, terminals: u64, guidance: Guidance) -> u64 {
         self.intake.refuses = self.refuses_from_ms.is_some_and(|from_ms| now_ms >= from_ms);
-        self.is_cut_off = guidance == Guidance::CutOff;
-        if guidance == Guidance::Led {
+        self.is_cut_off = guidance == Guidance::Isolated;
+        if guidance == Guidance::Paced {
             self.led_ms = now_ms;
         }
         if now_ms < self.next_tick_ms {
@@ -156,9 +156,9 @@ impl Departure {
         let countdown = self.countdown.get_or_insert(Countdown { terminals, from_ms: now_ms, until_ms });
         let late = terminals.saturating_sub(countdown.may_stay(now_ms));
         let is_unled = match guidance {
-            Guidance::Led => false,
+            Guidance::Paced => false,
             Guidance::Searching => now_ms.ms_since(self.led_ms) >= LEADER_AWAITED_MS,
-            Guidance::Unled | Guidance::CutOff => true,
+            Guidance::Unpaced | Guidance::Isolated => true,
         };
         late.max(if is_unled { UNLED_PER_TICK } else { 0 }).min(terminals)
     }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     fn refuses(departure: &mut Departure, now_ms: u64) -> bool {
-        assert_eq!(departure.poll(EdgeMs(now_ms), 10_000, Guidance::Led), 0, "the leader sets the pace");
+        assert_eq!(departure.poll(EdgeMs(now_ms), 10_000, Guidance::Paced), 0, "the leader sets the pace");
         departure.intake().refuses
     }
 
@@ -222,12 +222,12 @@ mod tests {
     fn a_million_terminals_leave_evenly_by_the_deadline_if_the_leader_is_slower() {
         let mut departure = serving();
         departure.stop(EdgeMs(0), 55_000);
-        assert_eq!(run(&mut departure, 1_000_000, Guidance::Led), (5_100, 55_000, 2_000));
+        assert_eq!(run(&mut departure, 1_000_000, Guidance::Paced), (5_100, 55_000, 2_000));
     }
 
     #[test]
     fn without_a_leader_an_edge_that_stops_takes_a_fixed_pace() {
-        for guidance in [Guidance::Searching, Guidance::Unled] {
+        for guidance in [Guidance::Searching, Guidance::Unpaced] {
             let mut departure = serving();
             departure.stop(EdgeMs(0), 60_000);
             assert_eq!(run(&mut departure, 10_000, guidance), (5_000, 6_800, AT_ONCE));
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn an_edge_that_is_cut_off_sends_its_terminals_away_over_half_a_minute() {
-        let (first_ms, last_ms, most) = run(&mut serving(), 1_000_000, Guidance::CutOff);
+        let (first_ms, last_ms, most) = run(&mut serving(), 1_000_000, Guidance::Isolated);
         assert_eq!((first_ms, last_ms), (0, CUT_OFF_WITHIN_MS));
         assert!(most < 3_400, "{most}");
     }

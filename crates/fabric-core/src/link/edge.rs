@@ -75,7 +75,7 @@ pub struct EdgeLink {
     options: EdgeLinkOptions,
     /// The highest incarnation that a leader has declared dead with `LifeOver`. Initially the first
     /// incarnation of this process.
-    last_life: Incarnation,
+    last_incarnation: Incarnation,
     state: EdgeState,
     draining: bool,
     backoff: Backoff,
@@ -93,7 +93,7 @@ pub struct EdgeLink {
     /// Whether a leader has welcomed this incarnation.
     was_welcomed: bool,
     /// Whether this is the incarnation with which the process started.
-    is_first_life: bool,
+    is_first_incarnation: bool,
     /// The address of the current link or connection attempt.
     dialled: String,
     /// The level that was negotiated for this link. It may be lower than that of an earlier link, so the
@@ -120,7 +120,7 @@ impl EdgeLink {
     pub fn new(options: EdgeLinkOptions, now_ms: EdgeMs) -> Self {
         debug_assert!(!options.seeds.is_empty());
         Self {
-            last_life: options.incarnation,
+            last_incarnation: options.incarnation,
             state: EdgeState::Searching,
             draining: false,
             backoff: Backoff::new(BACKOFF_MS.0, BACKOFF_MS.1, options.seed),
@@ -134,7 +134,7 @@ impl EdgeLink {
             last_contact_ms: now_ms,
             term: (0, now_ms),
             was_welcomed: false,
-            is_first_life: true,
+            is_first_incarnation: true,
             dialled: String::new(),
             level: Level::V0_1,
             lease: Lease::default(),
@@ -283,7 +283,7 @@ impl EdgeLink {
                 self.refused(now_ms, reason, incarnation_over)
             }
             (_, LeaderControl::LifeOver(last)) => {
-                self.last_life = self.last_life.max(last);
+                self.last_incarnation = self.last_incarnation.max(last);
                 self.refused(
                     now_ms,
                     "the leader declared this incarnation of the edge dead".to_owned(),
@@ -583,7 +583,7 @@ impl EdgeLink {
             }
             LaneName::Session => {
                 for request in self.requests.answer_upto(seq) {
-                    let answer = SessionAnswer::Covered;
+                    let answer = SessionAnswer::AlreadyCommitted;
                     self.outputs.push_back(EdgeOutput::SessionAnswered { request, answer });
                 }
             }

@@ -160,7 +160,7 @@ impl EdgeFilters {
     }
 
     /// Returns whether any edge other than `edge` has a filter.
-    pub fn any_beside(&self, edge: NodeId) -> bool {
+    pub fn any_other_edge(&self, edge: NodeId) -> bool {
         self.reports.keys().any(|other| *other != edge)
     }
 
@@ -269,7 +269,7 @@ mod tests {
         assert_eq!(matching(&filters, FilterUse::Any), [NodeId(1), NodeId(2)]);
         filters.forget(NodeId(1));
         assert_eq!(matching(&filters, FilterUse::Any), [NodeId(2)]);
-        assert!(!filters.any_beside(NodeId(2)));
+        assert!(!filters.any_other_edge(NodeId(2)));
     }
 
     #[test]
@@ -321,7 +321,7 @@ mod tests {
                     let expected = Vec::from_iter(found.map(|it| it.0).collect::<BTreeSet<_>>());
                     prop_assert_eq!(filters.matching(app, topic, use_of(is_any)), expected);
                 }
-                prop_assert_eq!(filters.any_beside(edge), list.iter().any(|it| it.0 != edge));
+                prop_assert_eq!(filters.any_other_edge(edge), list.iter().any(|it| it.0 != edge));
             }
             (0..3).for_each(|edge| filters.forget(NodeId(edge)));
             filters.sweep(usize::MAX);

@@ -29,8 +29,8 @@ pub enum EdgeOutput {
     /// The link is lost. Drop the frames from the old leader that are still queued; the next leader sends
     /// their contents again.
     Lost,
-    /// The incarnation has ended. Close every terminal's connection, then call `start_new_life`.
-    StartNewLife {
+    /// The incarnation has ended. Close every terminal's connection, then call `start_incarnation`.
+    StartIncarnation {
         /// The reason, for logging.
         reason: String,
     },
@@ -66,5 +66,5 @@ pub enum EdgeOutput {
 pub enum SessionAnswer {
     Reply(SessionReplyBody),
     /// The subscription change was committed on an earlier link, and its reply was lost.
-    Covered,
+    AlreadyCommitted,
 }

@@ -11,13 +11,13 @@
 //!
 //! The leader's in-memory state:
 //! - [`presence`]: which terminal is connected to which edge.
-//! - [`handed`]: which pushes are in flight, in a [`push_map`].
+//! - [`in_flight_deliveries`]: which pushes are in flight, in a [`push_map`].
 //! - [`edge_filters`]: which edges have subscribers for a topic.
 //! - [`shares`]: which member of a shared subscription gets which push.
 //! - [`pace`]: how many terminals a drain may move, and to which edges.
 //!
-//! On both sides, [`gathered`] buffers records of connections until they are forwarded, and [`unanswered`] stores a
-//! value for each numbered request until its response arrives.
+//! On both sides, [`record_buffer`] buffers records of connections until they are forwarded, and [`unanswered`]
+//! stores a value for each numbered request until its response arrives.
 
 pub mod backoff;
 pub mod departure;
@@ -25,8 +25,7 @@ pub mod edge;
 pub mod edge_filters;
 mod edge_output;
 mod edge_state;
-pub mod gathered;
-pub mod handed;
+pub mod in_flight_deliveries;
 pub mod lane;
 pub mod leader_clock;
 pub mod lease;
@@ -34,6 +33,7 @@ pub mod outbox;
 pub mod pace;
 pub mod presence;
 pub mod push_map;
+pub mod record_buffer;
 mod report_frames;
 pub mod requests;
 pub mod shares;
@@ -43,7 +43,7 @@ pub use edge::{EdgeLink, EdgeLinkOptions};
 pub use edge_filters::{EdgeFilters, PerUse};
 pub use edge_output::{EdgeOutput, SessionAnswer};
 pub use edge_state::EdgeState;
-pub use handed::Handed;
+pub use in_flight_deliveries::InFlightDeliveries;
 pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};
 pub use push_map::PushMap;

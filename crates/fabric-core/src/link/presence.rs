@@ -25,7 +25,7 @@ pub struct Binding {
 pub enum Who {
     Numbered(TerminalNo),
     /// A client without a number, identified by its app and id.
-    Named(AppId, TerminalId),
+    Unnumbered(AppId, TerminalId),
 }
 
 /// The number of terminals per page. Larger pages would waste memory in a small cluster.
@@ -98,7 +98,8 @@ impl Presence {
     /// Returns up to `limit` bindings of an app, from a bounded number of pages. If those pages hold only
     /// ended bindings, the result may be empty although the app has others. Call again after [`Self::sweep`].
     pub fn of_app(&self, app: AppId, limit: usize) -> Vec<(Who, Binding)> {
-        let named = self.named_from(app, None).map(|(id, binding)| (Who::Named(app, id.clone()), *binding));
+        let named =
+            self.named_from(app, None).map(|(id, binding)| (Who::Unnumbered(app, id.clone()), *binding));
         let pages = self.pages.iter().filter(|(_, page)| page.used.contains_key(&app));
         let numbered = pages.take(PAGES_SEARCHED_MAX).flat_map(|(number, page)| {
             let slots = page.slots.iter().zip((number * PAGE_LEN as u32..=u32::MAX).map(TerminalNo));
@@ -178,7 +179,7 @@ impl Presence {
     fn entry(&self, who: &Who) -> Option<&Entry> {
         match who {
             Who::Numbered(no) => self.pages.get(&page_of(*no))?.slots[slot(*no)].as_ref(),
-            Who::Named(app, terminal) => self.named.get(&(*app, terminal.clone())),
+            Who::Unnumbered(app, terminal) => self.named.get(&(*app, terminal.clone())),
         }
     }
 
@@ -274,7 +275,7 @@ impl Presence {
             None => self.named.range(..),
         };
         let void = named.by_ref().take(NAMED_SWEPT_MAX).filter(|(_, entry)| is_void(entry));
-        found.extend(void.map(|((app, id), _)| Who::Named(*app, id.clone())));
+        found.extend(void.map(|((app, id), _)| Who::Unnumbered(*app, id.clone())));
         self.next_name = named.next().map(|(name, _)| name.clone());
         found.iter().for_each(|who| self.remove(who));
     }
@@ -313,14 +314,14 @@ impl Presence {
                     .replace(entry)
                     .inspect(|old| subtract(&mut page.used, old.binding.app, 1))
             }
-            Who::Named(app, terminal) => self.named.insert((app, terminal), entry),
+            Who::Unnumbered(app, terminal) => self.named.insert((app, terminal), entry),
         };
         replaced.into_iter().for_each(|replaced| self.discount(replaced));
     }
 
     fn remove(&mut self, who: &Who) {
         let removed = match who {
-            Who::Named(app, terminal) => self.named.remove(&(*app, terminal.clone())),
+            Who::Unnumbered(app, terminal) => self.named.remove(&(*app, terminal.clone())),
             Who::Numbered(no) => {
                 let Some(page) = self.pages.get_mut(&page_of(*no)) else { return };
                 let removed = page.slots[slot(*no)].take();
@@ -403,17 +404,17 @@ mod tests {
     fn a_client_that_is_lent_a_number_keeps_its_binding() {
         let mut presence = Presence::default();
         let terminal = TerminalId::new("guest").expect("id");
-        presence.bind(Who::Named(AppId::DEFAULT, terminal.clone()), binding(1, 5)).expect("bind");
+        presence.bind(Who::Unnumbered(AppId::DEFAULT, terminal.clone()), binding(1, 5)).expect("bind");
         let no = TerminalNo::UNREGISTERED_FIRST;
         assert!(presence.give_number(AppId::DEFAULT, &terminal, no));
         assert_eq!(presence.numbered(no), Some(&binding(1, 5)));
-        assert_eq!(presence.get(&Who::Named(AppId::DEFAULT, terminal)), None);
+        assert_eq!(presence.get(&Who::Unnumbered(AppId::DEFAULT, terminal)), None);
     }
 
     #[test]
     fn the_bindings_of_an_app_are_counted_whatever_becomes_of_them() {
         let mut presence = Presence::default();
-        let named = |name: &str| Who::Named(AppId::DEFAULT, TerminalId::new(name).expect("id"));
+        let named = |name: &str| Who::Unnumbered(AppId::DEFAULT, TerminalId::new(name).expect("id"));
         let (numbered, count) = (Who::Numbered(TerminalNo(7)), |p: &Presence| p.connected(AppId::DEFAULT));
         presence.bind(numbered.clone(), binding(1, 5)).expect("bind");
         presence.bind(numbered.clone(), binding(2, 6)).expect("a takeover");
@@ -444,7 +445,7 @@ mod tests {
     #[test]
     fn the_earlier_bindings_of_an_edge_end_at_once_and_are_freed_in_steps() {
         let mut presence = Presence::default();
-        let named = |n: u32| Who::Named(AppId::DEFAULT, TerminalId::new(format!("c{n}")).expect("id"));
+        let named = |n: u32| Who::Unnumbered(AppId::DEFAULT, TerminalId::new(format!("c{n}")).expect("id"));
         let numbered = |n: u32| Who::Numbered(TerminalNo(n * 8));
         for who in (0..10_000).flat_map(|n| [named(n), numbered(n)]) {
             presence.bind(who, binding(1, 5)).expect("bind");

@@ -135,7 +135,7 @@ pub enum Want {
     Nothing,
     /// A returned push. Call `give` if it is still owed, and `drop_returned` otherwise.
     Again(PushId),
-    /// A page of owed pushes from the tables. Call `give` for each, then `has_read`.
+    /// A page of owed pushes from the tables. Call `give` for each, then `mark_read`.
     Page {
         /// The push after which the page begins.
         after: PushId,
@@ -146,7 +146,7 @@ pub enum Want {
 
 impl ShareTurns {
     /// Creates the state of a new leader. Earlier leaders may have given out the pushes up to `inherited`, so
-    /// these wait for [`Self::set_whole`].
+    /// these wait for [`Self::all_edges_reported`].
     pub fn after(inherited: PushId) -> Self {
         Self { unreported: inherited, ..Self::default() }
     }
@@ -175,7 +175,7 @@ impl ShareTurns {
 
     /// Records that every edge has reported what its members hold. The pushes from before this leader's term
     /// may now be given out too.
-    pub fn set_whole(&mut self) {
+    pub fn all_edges_reported(&mut self) {
         if std::mem::take(&mut self.unreported) > PushId(0) {
             self.read_again_from(PushId(1));
         }
@@ -217,8 +217,8 @@ impl ShareTurns {
         }
     }
 
-    /// Stops giving pushes to a member whose connection has ended. It keeps its pushes until [`ShareTurns::gone`],
-    /// because receipts may still arrive.
+    /// Stops giving pushes to a member whose connection has ended. It keeps its pushes until
+    /// [`ShareTurns::release_member`], because receipts may still arrive.
     pub fn disconnect(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get_mut(&member) else { return };
         (m.live, m.window) = (false, Window::default());
@@ -236,7 +236,7 @@ impl ShareTurns {
 
     /// Gives a disconnected member's pushes back to their shares, except QoS 2 deliveries that have begun. Call this
     /// once all receipts of the connection have arrived.
-    pub fn gone(&mut self, member: TerminalNo) {
+    pub fn release_member(&mut self, member: TerminalNo) {
         self.disconnect(member);
         let Some(m) = self.members.get(&member) else { return };
         for (push, share) in m.held.clone() {
@@ -254,12 +254,12 @@ impl ShareTurns {
                 }
             }
         }
-        self.gone(member);
+        self.release_member(member);
     }
 
     /// Applies an edge's report of what `member` really holds: each push for which `has(push, share)` is
     /// false goes back to its share, unless its QoS 2 exchange has begun.
-    pub fn has_only(&mut self, member: TerminalNo, has: impl Fn(PushId, TerminalNo) -> bool) {
+    pub fn retain_reported(&mut self, member: TerminalNo, has: impl Fn(PushId, TerminalNo) -> bool) {
         let Some(m) = self.members.get(&member) else { return };
         for (push, share) in m.held.clone() {
             if !has(push, share) {
@@ -288,7 +288,7 @@ impl ShareTurns {
     /// Parks `push` while it is unknown whether its member received it, by recording the share itself as the
     /// member that holds it. No other member is given the push, and the member's next connection does not
     /// inherit it.
-    pub fn hold_in_place(&mut self, share: TerminalNo, push: PushId) {
+    pub fn hold_for_share(&mut self, share: TerminalNo, push: PushId) {
         if let Some(held) = self.unhold(share, push) {
             self.hold(share, push, HeldPush { member: share, place: Place::Taken, ..held });
         }
@@ -297,7 +297,7 @@ impl ShareTurns {
     /// Removes a member whose session has ended. Returns the QoS 2 deliveries that it had begun, as (push, share),
     /// which no other member may receive ([MQTT-4.8.2-5]).
     pub fn session_ended(&mut self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
-        self.gone(member);
+        self.release_member(member);
         let held: Vec<_> =
             self.members.get(&member).map(|m| m.held.iter().copied().collect()).unwrap_or_default();
         for (push, share) in &held {
@@ -308,8 +308,8 @@ impl ShareTurns {
     }
 
     /// Returns each terminal that holds pushes but is not a connected member of any share, with its pushes as
-    /// (push, share). This includes the shares that [`Self::hold_in_place`] has recorded.
-    pub fn absent(&self) -> Vec<(TerminalNo, Vec<(PushId, TerminalNo)>)> {
+    /// (push, share). This includes the shares that [`Self::hold_for_share`] has recorded.
+    pub fn disconnected_holders(&self) -> Vec<(TerminalNo, Vec<(PushId, TerminalNo)>)> {
         let absent = self.members.iter().filter(|(_, m)| m.shares.is_empty() && !m.held.is_empty());
         absent.map(|(no, m)| (*no, m.held.iter().copied().collect())).collect()
     }
@@ -391,7 +391,7 @@ impl ShareTurns {
     }
 
     /// Records that the owed pushes up to `upto` have been read, and whether that page was the last.
-    pub fn has_read(&mut self, share: TerminalNo, upto: PushId, is_last: bool) {
+    pub fn mark_read(&mut self, share: TerminalNo, upto: PushId, is_last: bool) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.after = s.after.max(upto);
             s.behind = !is_last;

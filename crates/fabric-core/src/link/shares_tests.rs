@@ -11,9 +11,9 @@ const B: TerminalNo = TerminalNo(2);
 /// Returns a share with these live members, and no backlog in the tables.
 fn share_of(members: &[TerminalNo]) -> ShareTurns {
     let mut shared = ShareTurns::default();
-    shared.set_whole();
+    shared.all_edges_reported();
     members.iter().for_each(|member| online(&mut shared, *member));
-    shared.has_read(SHARE, PushId(0), true);
+    shared.mark_read(SHARE, PushId(0), true);
     shared
 }
 
@@ -62,7 +62,7 @@ fn the_window_of_a_member_is_one_for_all_its_shares() {
     let other = TerminalNo(901);
     let mut shared = share_of(&[A]);
     shared.join(other, A, Qos::AtLeastOnce);
-    shared.has_read(other, PushId(0), true);
+    shared.mark_read(other, PushId(0), true);
     for push in 1..=SHARED_WINDOW as u64 {
         let share = if push % 2 == 0 { SHARE } else { other };
         assert!(shared.arrived(share, PushId(push)).is_some());
@@ -81,7 +81,7 @@ fn while_nobody_is_live_pushes_stay_in_the_tables_and_are_read_later() {
     assert_eq!(shared.take_ready(), BTreeSet::from([SHARE]));
     assert_eq!(shared.wants(SHARE), Want::Page { after: PushId(0), max: SHARED_WINDOW });
     assert!(shared.give(SHARE, PushId(5)).is_some() && shared.give(SHARE, PushId(6)).is_some());
-    shared.has_read(SHARE, PushId(6), true);
+    shared.mark_read(SHARE, PushId(6), true);
     assert_eq!(arrive(&mut shared, 7), Some(A));
 }
 
@@ -94,7 +94,7 @@ fn what_a_member_leaves_behind_goes_to_another_first_and_in_order() {
     shared.disconnect(A);
     assert_eq!(shared.wants(SHARE), Want::Nothing, "its receipts may be on their way");
     shared.settled(SHARE, PushId(1));
-    shared.gone(A);
+    shared.release_member(A);
     assert_eq!(arrive(&mut shared, 5), None, "what was returned is first");
     assert_eq!(give_again(&mut shared), [(3, B, true)]);
     assert_eq!(shared.holder(SHARE, PushId(3)), Some(B));
@@ -105,7 +105,7 @@ fn what_was_lost_on_its_way_to_a_member_goes_back() {
     let mut shared = share_of(&[A]);
     (1..=3).for_each(|push| assert_eq!(arrive(&mut shared, push), Some(A)));
     shared.begun(SHARE, PushId(3), A);
-    shared.has_only(A, |push, _| push == PushId(1));
+    shared.retain_reported(A, |push, _| push == PushId(1));
     assert_eq!(give_again(&mut shared), [(2, A, true)]);
 }
 
@@ -117,11 +117,11 @@ fn a_qos_2_delivery_that_has_begun_stays_with_its_member_and_ends_with_its_sessi
     assert_eq!(shared.held_with_qos_2(A), [(PushId(1), SHARE)]);
     shared.begun(SHARE, PushId(1), A);
     assert_eq!(shared.held_with_qos_2(A), []);
-    shared.gone(A);
+    shared.release_member(A);
     assert_eq!(give_again(&mut shared), []);
-    assert_eq!(shared.absent(), [(A, vec![(PushId(1), SHARE)])]);
+    assert_eq!(shared.disconnected_holders(), [(A, vec![(PushId(1), SHARE)])]);
     online(&mut shared, A);
-    assert_eq!(shared.absent(), []);
+    assert_eq!(shared.disconnected_holders(), []);
     assert_eq!(shared.session_ended(A), [(PushId(1), SHARE)]);
     assert_eq!(give_again(&mut shared), []);
     assert_eq!(shared.holder(SHARE, PushId(1)), None);
@@ -170,11 +170,11 @@ fn before_every_edge_has_told_what_its_members_hold_only_new_pushes_are_given() 
     shared.set_live(A, true);
     assert_eq!(shared.take_ready(), BTreeSet::from([SHARE]));
     assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(5), .. }), "a new backlog is read");
-    shared.has_read(SHARE, PushId(6), true);
+    shared.mark_read(SHARE, PushId(6), true);
     assert_eq!(arrive(&mut shared, 7), Some(A));
     assert_eq!(shared.wants(SHARE), Want::Nothing);
     assert!(shared.claim(SHARE, PushId(3), B, false));
-    shared.set_whole();
+    shared.all_edges_reported();
     assert_eq!(shared.take_ready(), BTreeSet::from([SHARE]));
     assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(0), .. }));
     assert_eq!(shared.give(SHARE, PushId(3)), None, "B has it");
@@ -186,7 +186,7 @@ fn before_every_edge_has_told_what_its_members_hold_only_new_pushes_are_given() 
 fn a_share_without_members_that_holds_nothing_is_forgotten() {
     let mut shared = share_of(&[A]);
     arrive(&mut shared, 1);
-    shared.gone(A);
+    shared.release_member(A);
     assert!(!shared.is_online(SHARE) && shared.numbers().is_empty() && !shared.is_member(A));
     assert!(shared.join(SHARE, B, Qos::AtLeastOnce), "the tables are read from the start");
     assert!(matches!(shared.wants(SHARE), Want::Nothing));
@@ -202,7 +202,7 @@ fn a_share_that_is_gone_frees_the_windows_of_its_members() {
     }
     let other = TerminalNo(901);
     shared.join(other, A, Qos::AtLeastOnce);
-    shared.has_read(other, PushId(0), true);
+    shared.mark_read(other, PushId(0), true);
     assert_eq!(shared.arrived(other, PushId(50)), None);
     shared.forget(SHARE);
     assert!(matches!(shared.wants(other), Want::Page { .. }));
@@ -319,7 +319,7 @@ fn a_large_message_or_a_new_connection_shrinks_the_window() {
     let (mut shared, mut last) = (share_of(&[A, B]), 0);
     shared.set_live(B, false);
     run_promptly(&mut shared, &mut last, 5);
-    shared.gave_large(A);
+    shared.shrink_window(A);
     assert_eq!(fill(&mut shared, &mut last).len(), 2 * SHARED_WINDOW);
     shared.take_back(A);
     online(&mut shared, A);

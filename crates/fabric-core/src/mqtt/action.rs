@@ -261,7 +261,7 @@ pub struct LoggedIn {
     /// The user name, if the step has authenticated it.
     pub user: Option<Box<str>>,
     /// The client id and user name from CONNECT, against which a re-authentication is checked.
-    pub said: (Box<str>, Option<Box<str>>),
+    pub connect_identity: (Box<str>, Option<Box<str>>),
     /// The [`cluster_proto::login::UserRow::serial`], if the terminal logged in as a stored user.
     pub serial: Option<u64>,
     /// Whether the stored user was looked up by the client id instead of the user name.
@@ -272,7 +272,7 @@ pub struct LoggedIn {
 
 impl LoggedIn {
     fn own_rules(&self) -> OwnRules {
-        let (client_id, user_name) = &self.said;
+        let (client_id, user_name) = &self.connect_identity;
         let name = if self.is_by_client_id { Some(client_id) } else { user_name.as_ref() };
         OwnRules {
             user: self.user.as_deref().map(str::to_owned),
@@ -330,7 +330,7 @@ pub struct Incoming {
     /// Whether the leader must refuse the connection's later messages if it refuses this one. Set before
     /// MQTT 5, where a refusal closes the connection and the terminal resends all its unacknowledged
     /// messages.
-    pub is_chained: bool,
+    pub refusal_closes: bool,
 }
 
 /// A retained message for a new subscription.
@@ -381,7 +381,7 @@ impl Shared {
     }
 
     /// Returns the receipt outcome that tells the leader that this member has not written the push.
-    pub fn returned(self) -> Outcome {
+    pub fn not_written_outcome(self) -> Outcome {
         Outcome::returned(self.assignment)
     }
 }

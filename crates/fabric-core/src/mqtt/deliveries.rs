@@ -182,7 +182,7 @@ pub(super) struct Deliveries<M> {
     /// A lower bound on the `Order::after` of the waiting messages without status.
     untracked_after: PushId,
     /// Whether a waiting message without status has no `Order`. The next message of its publisher has none
-    /// either, and callers ask [`Self::holds_back`] only about messages that have one. While this is set,
+    /// either, and callers ask [`Self::must_queue`] only about messages that have one. While this is set,
     /// every message without status is queued, so that none overtakes the waiting one.
     has_unordered_untracked: bool,
     /// Whether a queued QoS 2 delivery may still need a packet id.
@@ -424,7 +424,7 @@ impl<M> Deliveries<M> {
     /// Returns whether a message without status has to be queued, because writing it now would overtake a
     /// retained message, an earlier message without status, or a push up to `after`. `can_be_owed` means that
     /// the terminal has a number, without which it has no pushes to pull.
-    pub(super) fn holds_back(&self, after: PushId, can_be_owed: bool) -> bool {
+    pub(super) fn must_queue(&self, after: PushId, can_be_owed: bool) -> bool {
         let is_ahead = |waiting: &Waiting<M>| {
             let id = waiting.queued.head.id();
             !matches!(waiting.origin, Origin::Untracked { .. }) && (id.is_retained() || id <= after)
@@ -455,7 +455,7 @@ impl<M> Deliveries<M> {
         self.has_unordered_untracked |= !order.is_set();
         match self.following.as_ref().and_then(|all| all.back()) {
             Some(&(last, _)) => {
-                self.note(&waiting);
+                self.count_added(&waiting);
                 self.follow(last.max(order.after), waiting);
             }
             None => self.put_after(order.after, can_be_owed, waiting),
@@ -480,7 +480,7 @@ impl<M> Deliveries<M> {
 
     /// Queues an entry behind all pushes up to `after`, and before later ones that are not queued yet.
     pub(super) fn put_after(&mut self, after: PushId, can_be_owed: bool, waiting: Waiting<M>) {
-        self.note(&waiting);
+        self.count_added(&waiting);
         if can_be_owed && self.may_lack(after) {
             self.follow(after, waiting);
         } else {
@@ -556,13 +556,13 @@ impl<M> Deliveries<M> {
         // the window, and they would wait behind it.
         let keeps_its_place = |queued: &Waiting<M>| queued.queued.head.is_urgent() || queued.is_begun();
         let at = self.queue.iter().rposition(keeps_its_place).map_or(0, |last| last + 1);
-        self.note(&waiting);
+        self.count_added(&waiting);
         self.queue.to_mut().insert(at, waiting);
     }
 
     /// Appends an entry to the queue without checking its bound.
     pub(super) fn enqueue(&mut self, waiting: Waiting<M>) {
-        self.note(&waiting);
+        self.count_added(&waiting);
         self.queue.to_mut().push_back(waiting);
     }
 
@@ -573,7 +573,7 @@ impl<M> Deliveries<M> {
         self.queue.to_mut().push_front(waiting);
     }
 
-    fn note(&mut self, waiting: &Waiting<M>) {
+    fn count_added(&mut self, waiting: &Waiting<M>) {
         self.count(waiting, 1);
         self.unbegun |= waiting.qos == Qos::ExactlyOnce && waiting.packet_id.is_none();
     }

@@ -32,7 +32,7 @@ fn committed(has_best_effort: bool, matching: Matching, meanwhile: fn(&mut Termi
     meanwhile(&mut terminal);
     for position in [5, 6] {
         let (message, after) = (message_on(&format!("news/{position}"), QOS0), PushId(position));
-        assert!(terminal.session.holds_back(terminal.at(), &message, after));
+        assert!(terminal.session.must_queue(terminal.at(), &message, after));
         let out = terminal.answer(|session, at, out| {
             session.queue_untracked(at, &message, (false, matching), (Order::behind(after), None), out)
         });
@@ -109,7 +109,7 @@ fn a_message_that_waits_for_a_pull_after_the_answer_is_not_overtaken_by_the_next
     let request = request(&terminal.send(live_only(2, "a", QOS1)));
     for (topic, matching) in [("a", Matching::Pending), ("b", Matching::Any)] {
         let (message, order) = (message_on(topic, QOS0), Order { position: PushId(50), after: PushId(0) });
-        assert!(terminal.session.holds_back(terminal.at(), &message, order.after));
+        assert!(terminal.session.must_queue(terminal.at(), &message, order.after));
         terminal.answer(|session, at, out| {
             session.queue_untracked(at, &message, (false, matching), (order, None), out)
         });

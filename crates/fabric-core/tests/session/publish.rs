@@ -237,7 +237,7 @@ fn a_steady_stream_of_qos_0_leaves_the_log_again() {
 #[test]
 fn a_connection_that_is_taken_over_is_read_up_to_a_bound() {
     let mut terminal = ordering();
-    terminal.answer(|session, at, out| assert!(session.hurry(at, out)));
+    terminal.answer(|session, at, out| assert!(session.stop_deferring(at, out)));
     (0..10_000).for_each(|_| drop(terminal.publish(Publish { retain: true, ..publish(QOS0, 0, "a") })));
     for packet_id in 1..=4_096 {
         assert!(terminal.session.may_read());

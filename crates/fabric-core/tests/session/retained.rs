@@ -242,7 +242,7 @@ fn live(terminal: &mut Terminal, id: u64, topic: &str) -> Vec<Out> {
 }
 
 fn queue_untracked(terminal: &mut Terminal, message: &Arc<Message>) -> Vec<Out> {
-    assert!(terminal.session.holds_back(terminal.at(), message, PushId(0)));
+    assert!(terminal.session.must_queue(terminal.at(), message, PushId(0)));
     let order = Order { position: PushId(1), after: PushId(0) };
     terminal.answer(|session, at, out| {
         session.queue_untracked(at, message, (false, Matching::Any), (order, None), out)

@@ -61,19 +61,19 @@ impl Delivery {
         let (app, feed) = hook;
         let record = tables.webhook(app, feed).filter(|record| record.generation == generation)?;
         let (_, app_name) = tables.apps().into_iter().find(|(of, _)| *of == app)?;
-        let state = WebhookState::at(generation, record.place);
+        let state = WebhookState::at(generation, record.cursor);
         let signer = Signer::of(&record);
         let options = webhooks.options.get();
         Some(Self {
             url: record.webhook.url.clone(),
             signer,
             positions: control.group().positions(),
-            committed: record.place,
+            committed: record.cursor,
             committed_at: Instant::now(),
             control: control.clone(),
             webhooks: Arc::clone(webhooks),
             hook,
-            batch: Batch::new(app_name.clone(), generation, record.place),
+            batch: Batch::new(app_name.clone(), generation, record.cursor),
             source: Source::new(tables, record),
             app_name,
             state,

@@ -252,7 +252,7 @@ impl Deliveries {
     fn report_lags(&mut self, leads: bool) {
         let tables = self.control.group().tables();
         let apps = if leads { tables.gone_webhooks(Feed::Fallback) } else { Vec::new() };
-        let place = |(app, _)| Some(((app, Feed::Fallback), tables.webhook(app, Feed::Fallback)?.place));
+        let place = |(app, _)| Some(((app, Feed::Fallback), tables.webhook(app, Feed::Fallback)?.cursor));
         let before = std::mem::replace(&mut self.gone, apps.into_iter().filter_map(place).collect());
         before.into_keys().filter(|hook| !self.gone.contains_key(hook)).for_each(|hook| lag(hook).set(0.0));
 

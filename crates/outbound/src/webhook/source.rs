@@ -30,7 +30,7 @@ pub(super) enum Source {
 
 impl Source {
     pub(super) fn new(tables: Tables, record: WebhookRecord) -> Self {
-        let WebhookRecord { place, webhook, .. } = record;
+        let WebhookRecord { cursor: place, webhook, .. } = record;
         match place.feed() {
             Feed::Receipts => {
                 Self::Receipts(Box::new(Reader::new(tables, place, webhook.expand, webhook.kinds)))

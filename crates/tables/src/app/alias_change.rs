@@ -9,7 +9,7 @@ use crate::{
 
 impl Tables {
     pub fn alias_change_logs_out(&self, app: AppId) -> bool {
-        self.ask(|view| logs_out(view, app))
+        self.query(|view| logs_out(view, app))
     }
 }
 

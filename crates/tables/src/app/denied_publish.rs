@@ -9,11 +9,11 @@ use crate::{
 
 impl Tables {
     pub fn drops_denied(&self, app: AppId) -> bool {
-        self.ask(|view| Ok(view.get(&keys::dropping_app(app))?.is_some()))
+        self.query(|view| Ok(view.get(&keys::dropping_app(app))?.is_some()))
     }
 
     pub fn dropping_apps(&self) -> Vec<AppId> {
-        self.ask(|view| {
+        self.query(|view| {
             let rows = view.keys(&keys::dropping_apps(), usize::MAX)?;
             rows.iter().map(|key| keys::app_of(key).ok_or_else(|| StoreError::damaged("app", key))).collect()
         })

@@ -30,7 +30,7 @@ use crate::{Applied, Effect, Refusal};
 
 impl Tables {
     pub fn app_name(&self, app: AppId) -> Option<String> {
-        self.ask(|view| Ok(find(view, app)?.map(|row| row.name)))
+        self.query(|view| Ok(find(view, app)?.map(|row| row.name)))
     }
 
     /// Returns the app with this name, unless it is deleted.

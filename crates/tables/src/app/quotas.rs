@@ -33,7 +33,7 @@ pub struct AppRecord {
 
 impl Tables {
     pub fn app_record(&self, app: AppId) -> Option<AppRecord> {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(row) = view.app(app) else { return Ok(None) };
             let count = count(view, app)?;
             let retained = retained_count(view, app)?;
@@ -61,7 +61,7 @@ impl Tables {
 
     /// Returns the maximum number of subscriptions per session, for each app that sets one.
     pub fn subscription_quotas(&self) -> Vec<(AppId, u32)> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut quotas = Vec::new();
             view.scan_prefix(&keys::subscription_quotas(), &mut |key, bytes| {
                 let app = keys::app_of(key).ok_or_else(|| StoreError::damaged("quota key", key))?;

@@ -13,7 +13,7 @@ use crate::{
 impl Tables {
     /// Returns an app's rules, or `None` if it never had any.
     pub fn sending_rules(&self, app: AppId) -> Option<SendingRules> {
-        self.ask(|view| if view.agreed.has_rules { read(view, &keys::rules(app)) } else { Ok(None) })
+        self.query(|view| if view.agreed.has_rules { read(view, &keys::rules(app)) } else { Ok(None) })
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
 impl Tables {
     /// Returns whether new apps sign a user out when an alias changes, and refuse unknown ids.
     pub fn has_strict_apps(&self) -> bool {
-        self.ask(is_on)
+        self.query(is_on)
     }
 }
 

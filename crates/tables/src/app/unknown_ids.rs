@@ -16,7 +16,7 @@ impl Tables {
         if !self.has(Feature::SkippedUnknownIds) {
             return UnknownIds::Refuse;
         }
-        let stored = self.ask(|view| match read(view, &keys::unknown_ids(app))? {
+        let stored = self.query(|view| match read(view, &keys::unknown_ids(app))? {
             Some(own) => Ok(Some(own)),
             None => read(view, &keys::unknown_ids_default()),
         });

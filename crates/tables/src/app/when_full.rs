@@ -10,14 +10,14 @@ use crate::{
 impl Tables {
     /// Returns whether this app's publishers are slowed and refused, instead of their messages being dropped.
     pub fn waits_when_full(&self, app: AppId) -> bool {
-        self.ask(|view| waits(view, app))
+        self.query(|view| waits(view, app))
     }
 }
 
 /// Returns whether the app's publishers wait for a full backlog. Always `false` below level 9, where the row cannot
 /// exist.
 pub(crate) fn waits(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
-    Ok(tables.show(&keys::waits_when_full(app), |_| ())?.is_some())
+    Ok(tables.with_value(&keys::waits_when_full(app), |_| ())?.is_some())
 }
 
 pub(crate) fn set(txn: &mut Txn<'_>, app: AppId, waits: bool) -> Result<Applied, StoreError> {

@@ -12,7 +12,7 @@ use cluster_proto::{
 };
 use roaring::MultiOps as _;
 
-use super::{About, plan, resolve, resolve_late, subscribers};
+use super::{ResolveContext, plan, resolve, resolve_late, subscribers};
 use crate::{
     Refusal, Tables,
     app::quotas,
@@ -45,13 +45,13 @@ impl Tables {
     pub fn is_costly(&self, app: AppId, audience: &Audience) -> bool {
         match audience {
             Audience::Terminals(_) | Audience::Aliases(_) if audience.names() == 1 => false,
-            _ => self.ask(|view| Ok(rows_in_apply(view, app, audience)?.is_none())),
+            _ => self.query(|view| Ok(rows_in_apply(view, app, audience)?.is_none())),
         }
     }
 
     /// Returns whether an audience, or a saved one in it, selects the terminals of a campaign.
     pub fn mentions_campaign(&self, app: AppId, audience: &Audience) -> bool {
-        self.ask(|view| Ok(saved::expanded(view, app, audience)?.is_ok_and(|it| mentions_campaign(&it))))
+        self.query(|view| Ok(saved::expanded(view, app, audience)?.is_ok_and(|it| mentions_campaign(&it))))
     }
 
     /// Returns whether the leader must commit an entry before it resolves an audience ahead. A snapshot has
@@ -62,13 +62,16 @@ impl Tables {
 
     /// Resolves the audience of a push at `now_ms`. Returns `None` if the result is too large for the log.
     pub fn resolve_ahead(&self, push: &AcceptPush, now_ms: u64) -> Result<Option<ResolvedAudience>, Refusal> {
-        let about = About::message(&push.message, self.true_ms(now_ms));
-        let about = About { kind: push.audience.kind(), online: push.online.as_ref(), ..about };
+        let about = ResolveContext::message(&push.message, self.true_ms(now_ms));
+        let about = ResolveContext { kind: push.audience.kind(), online: push.online.as_ref(), ..about };
         let resolved = self.scan_all(|snapshot| match resolve(snapshot, &push.audience, &about)? {
             Ok(resolved) => for_log(snapshot, about.kind, resolved).map(|resolved| Some(Ok(resolved))),
             Err(refusal) => Ok(Some(Err(refusal))),
         });
-        Ok(self.answered(resolved).transpose()?.filter(|resolved| resolved.size() <= RESOLVED_SIZE_MAX))
+        Ok(self
+            .or_record_failure(resolved)
+            .transpose()?
+            .filter(|resolved| resolved.size() <= RESOLVED_SIZE_MAX))
     }
 
     /// Returns whether the next wave of a push needs a costly audience.
@@ -78,7 +81,7 @@ impl Tables {
 
     /// Estimates the rows that apply reads for the audience of a push's next wave. Returns `None` if it is costly.
     pub fn late_audience_rows(&self, push: PushId) -> Option<u64> {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(push) = PushSets::open(view, push)? else { return Ok(Some(0)) };
             let late =
                 read::<AudienceFilterRow>(view, &keys::audience_filter(push.id))?.and_then(|row| row.late);
@@ -89,7 +92,7 @@ impl Tables {
     /// Resolves the late audience of a push at `now_ms`, and adds it to a command that may release the next wave.
     pub fn with_late_audience(&self, push: PushId, now_ms: u64, body: CommandBody) -> CommandBody {
         let true_ms = self.true_ms(now_ms);
-        let resolved = self.answered(self.scan_all(|snapshot| late(snapshot, push, true_ms)));
+        let resolved = self.or_record_failure(self.scan_all(|snapshot| late(snapshot, push, true_ms)));
         let in_flight = match &body {
             CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.serialized_size()).sum(),
             _ => 0,
@@ -151,7 +154,7 @@ fn late(snapshot: &mut Snapshot<'_>, id: PushId, true_ms: u64) -> Result<Option<
     if let Some(erased) = crate::erased::Erased::of(snapshot, message.app)? {
         erased.remove_from(snapshot, push, &mut audience)?;
     }
-    let about = About { own: Some(push), ..About::message(&message, true_ms) };
+    let about = ResolveContext { own: Some(push), ..ResolveContext::message(&message, true_ms) };
     let has_local_time = localized::row(snapshot, &sets)?.is_some_and(|row| row.local_time.is_some());
     let mut resolve = |matching| {
         let resolved = resolve_late(snapshot, &audience, &about, matching)?;
@@ -169,10 +172,10 @@ fn for_log(
     resolved: Resolved,
 ) -> Result<ResolvedAudience, StoreError> {
     let Head { index, at_ms, .. } = read(snapshot, &keys::head())?.unwrap_or_default();
-    let Resolved { any, marked, personal, shown: _ } = resolved;
+    let Resolved { terminals, marked, personal, reaches_best_effort: _ } = resolved;
     // For a topic push, `confirm` gets `marked` from the subscriptions, which it reads anyway.
     let marked = if kind == PushKind::Topic { TerminalSet::new() } else { marked };
-    Ok(ResolvedAudience { index, at_ms, others: any - &personal, personal, marked })
+    Ok(ResolvedAudience { index, at_ms, others: terminals - &personal, personal, marked })
 }
 
 /// Returns the terminals of a new push. Uses `given`, the audience as resolved ahead, if it is recent enough, and
@@ -181,7 +184,7 @@ fn for_log(
 pub(crate) fn resolve_or_confirm(
     txn: &mut Txn<'_>,
     audience: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
     given: Option<&ResolvedAudience>,
 ) -> Result<Result<Resolved, Refusal>, StoreError> {
     match given.map(|given| confirm(txn, about, given)).transpose()?.flatten() {
@@ -194,26 +197,32 @@ pub(crate) fn resolve_or_confirm(
 /// unsubscribed since. Returns `None` if it was resolved too long ago to tell.
 pub(super) fn confirm(
     txn: &mut Txn<'_>,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
     given: &ResolvedAudience,
 ) -> Result<Option<Resolved>, StoreError> {
     let Some(departures) = departures::since(txn, about.app, given.index, given.at_ms)? else {
         return Ok(None);
     };
-    let any =
+    let terminals =
         ((&*given.personal.bitmap() - departures.left) | &*given.others.bitmap()) - departures.signed_out;
-    let (any, marked) = match about.kind {
+    let (terminals, marked) = match about.kind {
         PushKind::Identity => {
-            let any = TerminalSet::from(plan::not_deleted(txn, about.app, &any)?.into_values().union());
-            let marked = &given.marked & &any;
-            (any, marked)
+            let terminals =
+                TerminalSet::from(plan::not_deleted(txn, about.app, &terminals)?.into_values().union());
+            let marked = &given.marked & &terminals;
+            (terminals, marked)
         }
         PushKind::Topic => {
             let subscribed = subscribers(txn, about)?;
-            let any = &subscribed.any & &any.into();
-            let marked = &subscribed.marked & &any;
-            (any, marked)
+            let terminals = &subscribed.terminals & &terminals.into();
+            let marked = &subscribed.marked & &terminals;
+            (terminals, marked)
         }
     };
-    Ok(Some(Resolved { personal: &given.personal & &any, any, marked, shown: false }))
+    Ok(Some(Resolved {
+        personal: &given.personal & &terminals,
+        terminals,
+        marked,
+        reaches_best_effort: false,
+    }))
 }

@@ -17,7 +17,7 @@ use cluster_proto::{
 use roaring::{MultiOps as _, RoaringBitmap};
 
 pub(crate) use self::users::check_pace;
-use super::{About, Source, Stop, named, registered, subscribers};
+use super::{ResolveContext, Source, Stop, named, registered, subscribers};
 use crate::{
     Refusal,
     push::{
@@ -39,7 +39,7 @@ use crate::{
 pub(super) fn evaluate(
     source: &mut impl Source,
     audience: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
 ) -> Result<Resolved, Stop> {
     let mentioned = if audience.mentions_topic() { subscribers(source, about)? } else { Resolved::default() };
     let online = about.online.map(blocks_of).unwrap_or_default();
@@ -49,15 +49,15 @@ pub(super) fn evaluate(
         app: about.app,
         scope,
         users: &users,
-        subscribers: blocks_of(&mentioned.any),
+        subscribers: blocks_of(&mentioned.terminals),
         online,
         now_ms: about.now_ms,
     };
     let plan = Plan::new(source, audience, about, &given)?;
     let resolved = match about.kind {
         PushKind::Topic => {
-            let any = plan.among_subscribers(source, &given)?.into();
-            Resolved { marked: &mentioned.marked & &any, any, ..Resolved::default() }
+            let terminals = plan.among_subscribers(source, &given)?.into();
+            Resolved { marked: &mentioned.marked & &terminals, terminals, ..Resolved::default() }
         }
         PushKind::Identity => {
             let mut resolved = Resolved::of(plan.among_registered(source, &given)?.into());
@@ -70,12 +70,12 @@ pub(super) fn evaluate(
                     audience.mentions(&|part| matches!(part, Audience::Users(of) if of.mentions_topic()));
                 let fresh = is_stale.then(|| Plan::new(source, audience, about, &given)).transpose()?;
                 let plan = fresh.as_ref().unwrap_or(&plan);
-                resolved.marked = resolved.any.clone() - &plan.among_registered(source, &given)?.into();
+                resolved.marked = resolved.terminals.clone() - &plan.among_registered(source, &given)?.into();
             }
             resolved
         }
     };
-    let personal = by_alias(source, about.app, audience, &plan, &resolved.any)?;
+    let personal = by_alias(source, about.app, audience, &plan, &resolved.terminals)?;
     Ok(Resolved { personal, ..resolved })
 }
 
@@ -146,7 +146,7 @@ impl Plan {
     fn new(
         tables: &impl Read,
         audience: &Audience,
-        about: &About<'_>,
+        about: &ResolveContext<'_>,
         given: &Given<'_>,
     ) -> Result<Self, Stop> {
         let app = about.app;
@@ -339,7 +339,9 @@ impl Plan {
             Self::Online => of(&given.online),
             Self::Rows(prefix) => part & row(tables, prefix, block)?,
             Self::Delivered(push) => part & tables.block(*push, block)?.in_state(State::Delivered),
-            Self::Pending(push) => sign_outs::without_taken(tables, push, push.pending_of(tables, part)?)?,
+            Self::Pending(push) => {
+                sign_outs::without_signed_out(tables, push, push.pending_of(tables, part)?)?
+            }
             Self::Reported(push, what) => part & tables.block(*push, block)?.reported(*what),
             // `part` never has a deleted terminal, and a block has either only registered or only temporary
             // numbers. So the block's first number decides for all of `part`.
@@ -397,7 +399,7 @@ fn with_status(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<R
     match leaf {
         Audience::Delivered(_) => push.all_in_state(tables, State::Delivered),
         Audience::Pending(_) => {
-            sign_outs::without_taken(tables, push, push.all_in_state(tables, State::Pending)?)
+            sign_outs::without_signed_out(tables, push, push.all_in_state(tables, State::Pending)?)
         }
         Audience::Reported(_, what) => push.reported(tables, *what),
         Audience::Woken(_) => marked(Mark::Woken),

@@ -14,7 +14,7 @@ impl Tables {
     /// Returns the tag keys in an audience, and in the saved audiences that it names, that none of the app's terminals
     /// has.
     pub fn unknown_tag_keys(&self, app: AppId, audience: &Audience) -> BTreeSet<String> {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut unknown = BTreeSet::new();
             let Ok(audience) = saved::expanded(tables, app, audience)? else { return Ok(unknown) };
             for leaf in audience.leaves() {

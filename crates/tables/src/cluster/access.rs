@@ -21,12 +21,12 @@ use crate::{
 
 impl Tables {
     pub fn token(&self, id: &str) -> Option<TokenRow> {
-        self.ask(|view| read(view, &keys::token(id)))
+        self.query(|view| read(view, &keys::token(id)))
     }
 
     /// Returns up to `limit` API tokens whose ids follow `after`, sorted by id.
     pub fn tokens(&self, after: &str, limit: usize) -> Vec<TokenRow> {
-        self.answered(self.scan_all(|tables| {
+        self.or_record_failure(self.scan_all(|tables| {
             let from = keys::after(keys::token(after));
             let end = keys::prefix_end(&keys::token(""));
             let mut rows = Vec::new();
@@ -40,7 +40,7 @@ impl Tables {
 
     /// Returns whether [`AccessChange::Expire`] would remove a token, revocation or signing key.
     pub fn access_due(&self, now_ms: u64) -> bool {
-        self.ask(|view| {
+        self.query(|view| {
             Ok(!due(view, now_ms, 1)?.is_empty()
                 || revocations::has_expired(view, now_ms)?
                 || !signing::expired(view, now_ms)?.is_empty())

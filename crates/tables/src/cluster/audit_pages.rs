@@ -28,7 +28,7 @@ impl Tables {
     /// Returns the first `limit` audit records whose number is above `after` and whose time is not before `since_ms`,
     /// oldest first. With `app`, reads only the lists of that app and of the cluster.
     pub fn audit(&self, app: Option<AppId>, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let ordinals =
                 |place| ordinals_from(tables, place, |row| row.no > after && row.at_ms >= since_ms);
             merged(tables, app, ordinals, false, limit)
@@ -37,7 +37,7 @@ impl Tables {
 
     /// Like `audit`, but returns the last records whose number is below `before`, newest first.
     pub fn audit_back(&self, app: Option<AppId>, since_ms: u64, before: u64, limit: usize) -> Vec<AuditRow> {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let ordinals = |place| {
                 let start = ordinals_from(tables, place, |row| row.at_ms >= since_ms)?.start;
                 Ok(start..ordinals_from(tables, place, |row| row.no >= before)?.start)
@@ -55,7 +55,7 @@ impl Tables {
         if app == AppId::DEFAULT {
             return 0;
         }
-        let begin = self.ask_snapshot(|tables| {
+        let begin = self.query_snapshot(|tables| {
             let Range { start, end } = kept(tables, (None, Shelf::Administration))?;
             let key = |ordinal| keys::audit(None, Shelf::Administration, ordinal);
             let mut begin = (start == 0).then_some(0);

@@ -15,12 +15,12 @@ use crate::{
 impl Tables {
     /// Returns the state of ACME, if the cluster has ever used it.
     pub fn acme(&self) -> Option<AcmeState> {
-        self.ask(|view| read(view, &keys::acme()))
+        self.query(|view| read(view, &keys::acme()))
     }
 
     /// Returns the hosts that the node's certificate must have, if an operator has set them.
     pub fn node_hosts(&self, node: NodeId) -> Option<Vec<String>> {
-        let row = self.ask(|view| read::<NodeHosts>(view, &keys::node_hosts(node)))?;
+        let row = self.query(|view| read::<NodeHosts>(view, &keys::node_hosts(node)))?;
         (row.cluster == self.cluster_id()).then_some(row.hosts)
     }
 }

@@ -13,7 +13,7 @@ use crate::{
 impl Tables {
     /// Returns the drains and the rebalance that are in force.
     pub fn orders(&self) -> Orders {
-        self.ask(|view| read(view, &keys::orders())).unwrap_or_default()
+        self.query(|view| read(view, &keys::orders())).unwrap_or_default()
     }
 
     pub fn is_drained(&self, node: NodeId) -> bool {

@@ -25,7 +25,7 @@ use crate::{
 impl Tables {
     /// Returns the edges whose incarnation has not been declared dead.
     pub fn edges(&self) -> Vec<(NodeId, Incarnation)> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut edges = Vec::new();
             view.scan_prefix(&keys::edges(), &mut |key, bytes| {
                 let row = EdgeRow::decode(key, bytes)?;
@@ -38,18 +38,18 @@ impl Tables {
 
     /// Returns an edge's incarnation and the last sequence number of each lane, unless the incarnation is dead.
     pub fn edge_seqs(&self, edge: NodeId) -> Option<(Incarnation, Vec<(Lane, u64)>)> {
-        let row = self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?;
+        let row = self.query(|view| read::<EdgeRow>(view, &keys::edge(edge)))?;
         (!row.ended).then(|| (row.incarnation, LANES.into_iter().zip(row.seqs).collect()))
     }
 
     /// Returns the last incarnation of an edge, whether it is dead or not.
-    pub fn last_life(&self, edge: NodeId) -> Option<Incarnation> {
-        Some(self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
+    pub fn last_incarnation(&self, edge: NodeId) -> Option<Incarnation> {
+        Some(self.query(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
     }
 
     /// Returns up to `limit` of the edges that have ever linked, whether they are dead or not.
     pub fn known_edges(&self, limit: usize) -> Vec<NodeId> {
-        self.ask(|view| view.keys(&keys::edges(), limit))
+        self.query(|view| view.keys(&keys::edges(), limit))
             .iter()
             .filter_map(|key| keys::edge_of(key))
             .collect()
@@ -62,16 +62,16 @@ impl Tables {
 
     /// Returns which messages of a numbered command were refused, and why. A command that is no bundle has one message.
     pub fn refusals(&self, origin: &Origin) -> BundleResults {
-        self.ask(|view| refusals::find(view, origin))
+        self.query(|view| refusals::find(view, origin))
     }
 
     /// Returns for each lane the sequence number up to which the edge may treat all commands as successful.
     /// That is the number before the lane's first remembered refusal, or else its last applied number. The
     /// edge resends later commands whose results it has not received.
-    pub fn edge_answered(&self, edge: NodeId) -> Vec<(Lane, u64)> {
+    pub fn succeeded_upto(&self, edge: NodeId) -> Vec<(Lane, u64)> {
         let seqs = self.edge_seqs(edge).map(|(_, seqs)| seqs).unwrap_or_default();
         let upto = |(lane, seq): (Lane, u64)| {
-            let first = self.ask(|view| refusals::first(view, edge, lane));
+            let first = self.query(|view| refusals::first(view, edge, lane));
             (lane, first.map_or(seq, |first| first - 1))
         };
         seqs.into_iter().map(upto).collect()
@@ -119,7 +119,7 @@ pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgr
 
 /// Returns whether this incarnation of an edge is dead. A dead incarnation must not open a session, because
 /// nothing would ever end that session.
-pub(crate) fn is_over(
+pub(crate) fn is_dead(
     tables: &impl Read,
     edge: NodeId,
     incarnation: Incarnation,

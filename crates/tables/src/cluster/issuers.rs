@@ -25,13 +25,13 @@ use crate::{
 impl Tables {
     /// Returns the API token that issued the token `id`, if that is recorded.
     pub fn token_issuer(&self, id: &str) -> Option<Issuer> {
-        self.ask(|view| read::<IssuerRow>(view, &keys::token_issuer(id))).map(|row| row.issuer)
+        self.query(|view| read::<IssuerRow>(view, &keys::token_issuer(id))).map(|row| row.issuer)
     }
 
     /// Returns the ids of the tokens that have issued others and satisfy `is_meant`, including expired ones. Reads the
     /// issuer of every token.
     pub fn issuers(&self, is_meant: impl Fn(&Issuer) -> bool) -> BTreeSet<String> {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut ids = BTreeSet::new();
             tables.scan_prefix(&keys::token_issuer(""), &mut |key, bytes| {
                 let issuer = IssuerRow::decode(key, bytes)?.issuer;
@@ -44,7 +44,7 @@ impl Tables {
 
     /// Visits each stored API token that one of `issuers` issued, directly or through other tokens.
     pub fn visit_issued(&self, issuers: &BTreeSet<String>, mut visit: impl FnMut(TokenRow)) {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut open: Vec<_> = issuers.iter().cloned().collect();
             while let Some(issuer) = open.pop() {
                 let prefix = keys::token_issued(&issuer, "");

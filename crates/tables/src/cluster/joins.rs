@@ -28,17 +28,17 @@ impl Tables {
     /// Returns the join tokens, the waiting nodes and the last assigned node id, if the cluster has ever had a join
     /// token.
     pub fn joins(&self) -> Option<JoinsRow> {
-        self.ask(|view| read(view, &keys::joins()))
+        self.query(|view| read(view, &keys::joins()))
     }
 
     /// Returns how a node joined, or that it was removed.
     pub fn enrolment(&self, node: NodeId) -> Option<Enrolment> {
-        self.ask(|view| read(view, &keys::enrolment(node)))
+        self.query(|view| read(view, &keys::enrolment(node)))
     }
 
     /// Returns the node that joined with the public key that has this hash.
     pub fn joined_with(&self, key: &Digest) -> Option<(NodeId, Enrolment)> {
-        self.ask(|view| joined_with(view, key))
+        self.query(|view| joined_with(view, key))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
 impl Tables {
     /// Returns the edges that were lost, and have neither started again nor been removed.
     pub fn lost_edges(&self) -> Vec<LostEdge> {
-        let all = self.ask(|view| read::<LostEdges>(view, &keys::lost_edges())).unwrap_or_default();
+        let all = self.query(|view| read::<LostEdges>(view, &keys::lost_edges())).unwrap_or_default();
         all.0.into_iter().filter(|lost| !lost.is_removed).collect()
     }
 
@@ -26,11 +26,11 @@ impl Tables {
 
     /// Returns the log time at which the last backup was completed.
     pub fn last_backup_ms(&self) -> Option<u64> {
-        self.ask(|view| read(view, &keys::last_backup()))
+        self.query(|view| read(view, &keys::last_backup()))
     }
 
     pub fn stored_backup(&self) -> Option<StoredBackup> {
-        self.ask(|view| read(view, &keys::stored_backup()))
+        self.query(|view| read(view, &keys::stored_backup()))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
 impl Tables {
     /// Returns the `publish-ttl` in force. 0 means that a message is kept as long as the session that is owed it.
     pub fn publish_ttl_ms(&self) -> u64 {
-        self.ask(|view| in_force(view, &view.agreed))
+        self.query(|view| in_force(view, &view.agreed))
     }
 }
 

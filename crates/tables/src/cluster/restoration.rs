@@ -25,14 +25,14 @@ pub(crate) const RESTART_REQUESTED: u64 = u64::MAX;
 impl Tables {
     /// Returns the state that the last restore or recovery left, if there was one.
     pub fn restoration(&self) -> Option<Restoration> {
-        self.ask(|view| read(view, &keys::restoration()))
+        self.query(|view| read(view, &keys::restoration()))
     }
 
     /// Returns whether this cluster was restored as a rehearsal. A rehearsal has production's settings, and must not
     /// use the buckets, CAs and other services that those name.
     pub fn is_rehearsal(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as a rehearsal.
-        !self.ask(|view| {
+        !self.query(|view| {
             Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| !state.is_rehearsal()))
         })
     }
@@ -40,7 +40,7 @@ impl Tables {
     /// Returns whether bridges, webhooks, login hooks and key fetches are paused. In a rehearsal, they always are.
     pub fn is_outbound_paused(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as paused.
-        !self.ask(|view| {
+        !self.query(|view| {
             Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| state.outbound.is_none()))
         })
     }
@@ -57,7 +57,7 @@ impl Tables {
 
     /// Returns the periods of data that restores and recoveries after a log index have lost, merged into one gap.
     pub fn gap_after(&self, index: u64) -> Option<Gap> {
-        let later = self.ask(gaps).into_iter().filter(|gap| index < gap.index);
+        let later = self.query(gaps).into_iter().filter(|gap| index < gap.index);
         later.reduce(|first, last| Gap { from_ms: first.from_ms, ..last })
     }
 }

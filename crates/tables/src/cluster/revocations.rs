@@ -28,12 +28,12 @@ type RevocationList = Vec<(Revocation, u64)>;
 impl Tables {
     /// Returns the revocations of API tokens, of the cluster and of all apps.
     pub fn revocations(&self) -> Vec<Revocation> {
-        self.ask(rooms).into_iter().flat_map(|(_, all)| all).map(|(revocation, _)| revocation).collect()
+        self.query(rooms).into_iter().flat_map(|(_, all)| all).map(|(revocation, _)| revocation).collect()
     }
 
     /// Returns a number that changes whenever [`Self::revocations`] does. Cheap to call.
     pub fn revocations_version(&self) -> u64 {
-        self.ask(|view| read(view, &keys::revocations_version())).unwrap_or(0)
+        self.query(|view| read(view, &keys::revocations_version())).unwrap_or(0)
     }
 }
 

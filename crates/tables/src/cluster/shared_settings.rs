@@ -19,7 +19,7 @@ impl Tables {
 
     /// Returns what each node's own configuration sets.
     pub fn setting_reports(&self) -> SettingReports {
-        self.ask(|view| read::<SettingReports>(view, &keys::setting_reports())).unwrap_or_default()
+        self.query(|view| read::<SettingReports>(view, &keys::setting_reports())).unwrap_or_default()
     }
 }
 

@@ -36,12 +36,12 @@ pub struct KeyRecord {
 impl Tables {
     /// Returns the key that signs, which is the newest installed key.
     pub fn signing_key(&self) -> Option<SigningKey> {
-        self.ask(installed).pop().map(|(_, key)| key)
+        self.query(installed).pop().map(|(_, key)| key)
     }
 
     /// Returns the keys that verify, oldest first: the installed keys, and then the announced one.
     pub fn public_keys(&self) -> Vec<PublicKey> {
-        self.ask(|view| {
+        self.query(|view| {
             let all = installed(view)?.into_iter().map(|(_, key)| key).chain(read(view, &keys::next_key())?);
             Ok(all.map(|key| PublicKey { kid: key.kid, ed25519: key.ed25519 }).collect())
         })
@@ -49,11 +49,11 @@ impl Tables {
 
     /// Returns the installed keys, oldest first.
     pub fn key_records(&self) -> Vec<KeyRecord> {
-        self.ask(records)
+        self.query(records)
     }
 
     pub fn next_kid(&self) -> Option<String> {
-        self.ask(|view| read::<SigningKey>(view, &keys::next_key())).map(|key| key.kid)
+        self.query(|view| read::<SigningKey>(view, &keys::next_key())).map(|key| key.kid)
     }
 }
 

@@ -25,7 +25,7 @@ const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {
     pub fn event_choices(&self) -> Choices {
-        self.ask(all)
+        self.query(all)
     }
 
     /// Returns [`Choices::changes`] without reading the choices.

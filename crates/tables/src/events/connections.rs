@@ -23,7 +23,7 @@ use crate::{
 impl Tables {
     /// Returns the terminal's connection that has no disconnect event yet.
     pub fn open_connection(&self, app: AppId, terminal: &TerminalId) -> Option<OpenConnection> {
-        self.ask(|view| match view.agreed.choices_changed {
+        self.query(|view| match view.agreed.choices_changed {
             0 => Ok(None),
             _ => read(view, &keys::open_connection(app, terminal)),
         })
@@ -31,7 +31,7 @@ impl Tables {
 
     /// Returns whether a lost edge had connections that have no disconnect event yet.
     pub fn lost_connections_due(&self) -> bool {
-        self.ask(|view| view.any(&keys::lost_lives(), keys::prefix_end(&keys::lost_lives())))
+        self.query(|view| view.any(&keys::lost_incarnations(), keys::prefix_end(&keys::lost_incarnations())))
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn record(
                 // The report is late, and the terminal has connected again since.
                 Some(open) if open.epoch >= epoch => return Ok(Applied::Done),
                 Some(open) => {
-                    let is_lost = txn.get(&keys::lost_life(open.edge, open.incarnation))?.is_some();
+                    let is_lost = txn.get(&keys::lost_incarnation(open.edge, open.incarnation))?.is_some();
                     close(txn, app, terminal.clone(), open, unwitnessed(is_lost))?;
                 }
                 None => {}
@@ -100,21 +100,22 @@ fn close(
 
 /// Records that an incarnation of an edge is dead. It may have had a million connections, so [`end_lost`] writes their
 /// disconnect events in steps.
-pub(crate) fn lose(txn: &mut Txn<'_>, edge: NodeId, life: Incarnation) -> Result<(), StoreError> {
-    if !txn.keys(&keys::all_open_at(edge, life), 1)?.is_empty() {
-        txn.put(keys::lost_life(edge, life), &LostUpto::default());
+pub(crate) fn lose(txn: &mut Txn<'_>, edge: NodeId, incarnation: Incarnation) -> Result<(), StoreError> {
+    if !txn.keys(&keys::all_open_at(edge, incarnation), 1)?.is_empty() {
+        txn.put(keys::lost_incarnation(edge, incarnation), &LostUpto::default());
     }
     Ok(())
 }
 
 /// Writes the disconnect events for at most `limit` connections of one lost edge.
 pub(crate) fn end_lost(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
-    let Some(key) = txn.keys(&keys::lost_lives(), 1)?.pop() else { return Ok(Applied::Done) };
-    let (edge, life) = keys::life_of(&key).ok_or_else(|| StoreError::damaged("lost edge", &key))?;
-    let all = keys::all_open_at(edge, life);
+    let Some(key) = txn.keys(&keys::lost_incarnations(), 1)?.pop() else { return Ok(Applied::Done) };
+    let (edge, incarnation) =
+        keys::incarnation_of(&key).ok_or_else(|| StoreError::damaged("lost edge", &key))?;
+    let all = keys::all_open_at(edge, incarnation);
     // Continue after the last connection that was closed, to skip the tombstones before it.
     let LostUpto(upto) = txn.read(&key)?.unwrap_or_default();
-    let from = upto.map_or_else(|| all.clone(), |(app, id)| keys::open_at(edge, life, app, &id));
+    let from = upto.map_or_else(|| all.clone(), |(app, id)| keys::open_at(edge, incarnation, app, &id));
     let mut lost = Vec::new();
     txn.scan(&from, keys::prefix_end(&all), &mut |key, _| {
         lost.push(keys::terminal_open_at(key).ok_or_else(|| StoreError::damaged("open connection", key))?);

@@ -48,26 +48,26 @@ pub struct EventPage {
 
 impl Tables {
     pub fn events_begin(&self, app: AppId) -> StreamCursor {
-        StreamCursor::events(app, self.ask(|view| begin(view, app)))
+        StreamCursor::events(app, self.query(|view| begin(view, app)))
     }
 
     pub fn events_end(&self, app: AppId) -> StreamCursor {
-        StreamCursor::events(app, self.ask(|view| end(view, app)))
+        StreamCursor::events(app, self.query(|view| end(view, app)))
     }
 
     pub fn events(&self, from: StreamCursor, limits: PageLimits) -> EventPage {
-        let page = self.ask_snapshot(|tables| page(tables, from.app(), from.index(), limits).map(Some));
+        let page = self.query_snapshot(|tables| page(tables, from.app(), from.index(), limits).map(Some));
         page.unwrap_or_else(|| EventPage { upto: from.index(), ..EventPage::default() })
     }
 
     /// Returns whether any app has events from before `before_ms`, or more than `bytes_max` bytes of events.
     pub fn events_due(&self, before_ms: u64, bytes_max: u64) -> bool {
-        self.ask(counts).iter().any(|(_, count)| is_due(count, before_ms, bytes_max))
+        self.query(counts).iter().any(|(_, count)| is_due(count, before_ms, bytes_max))
     }
 
     /// Returns the size in bytes of the stored events of all apps.
     pub fn events_kept(&self) -> u64 {
-        self.ask(counts).iter().map(|(_, count)| count.bytes).sum()
+        self.query(counts).iter().map(|(_, count)| count.bytes).sum()
     }
 }
 

@@ -21,12 +21,12 @@ use crate::{
 
 impl Tables {
     pub fn fallback_gate(&self, app: AppId) -> GateRow {
-        self.ask(|view| of(view, app))
+        self.query(|view| of(view, app))
     }
 
     /// Returns the settings, budget and pause of every app that has changed them.
     pub fn fallback_gates(&self) -> Vec<(AppId, GateRow)> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut all = Vec::new();
             view.scan_prefix(&keys::fallback_gates(), &mut |key, bytes| {
                 let row = GateRow::decode(key, bytes)?;

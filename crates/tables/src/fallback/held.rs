@@ -49,7 +49,7 @@ impl Tables {
     pub fn held_fallbacks(&self, app: AppId, limit: usize) -> Vec<HeldFallback> {
         let pushes = self.pushes_with_held_fallback(app, limit.saturating_add(SKIPPED_MAX));
         let describe = |push| {
-            let (push, row) = self.ask(|view| stream::open(view, push))?;
+            let (push, row) = self.query(|view| stream::open(view, push))?;
             (row.open_deadlines > 0 || !is_released(&push)).then(|| HeldFallback {
                 push: push.id,
                 accepted_ms: self.true_ms(push.row.accepted_at_ms),
@@ -63,27 +63,27 @@ impl Tables {
 
     /// Like [`Self::held_fallbacks`], but includes the fallbacks that have ended since they were held.
     pub fn pushes_with_held_fallback(&self, app: AppId, limit: usize) -> Vec<PushId> {
-        let all = self.ask(|view| view.keys(&keys::held_fallbacks_of(app), limit));
+        let all = self.query(|view| view.keys(&keys::held_fallbacks_of(app), limit));
         all.iter().filter_map(|key| keys::push_of(key)).collect()
     }
 
     /// Returns the apps for which [`Self::held_fallbacks`] lists a push, with their names.
     pub fn apps_with_held_fallbacks(&self) -> Vec<(AppId, String)> {
-        let is_any_held = self.ask(|view| Ok(!view.keys(&keys::held_fallbacks(), 1)?.is_empty()));
+        let is_any_held = self.query(|view| Ok(!view.keys(&keys::held_fallbacks(), 1)?.is_empty()));
         let apps = if is_any_held { self.apps() } else { Vec::new() };
         apps.into_iter().filter(|(app, _)| !self.held_fallbacks(*app, 1).is_empty()).collect()
     }
 
     /// Returns whether a push's fallback is held. `push` must be its own id, not that of one of its waves.
     pub fn is_fallback_held(&self, push: PushId) -> bool {
-        self.ask(|view| match stream::open(view, push)? {
+        self.query(|view| match stream::open(view, push)? {
             Some((push, _)) => is_held(view, &push),
             None => Ok(false),
         })
     }
 
     pub fn is_fallback_discarded(&self, push: PushId) -> bool {
-        self.ask(|view| Ok(view.get(&keys::discarded_fallback(push))?.is_some()))
+        self.query(|view| Ok(view.get(&keys::discarded_fallback(push))?.is_some()))
     }
 }
 

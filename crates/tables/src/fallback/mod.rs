@@ -47,7 +47,9 @@ impl Tables {
 
     /// Returns the fallback of a push. `push` must be its own id, not that of one of its waves.
     pub fn fallback(&self, push: PushId) -> Option<FallbackRow> {
-        self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
+        self.query(
+            |view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) },
+        )
     }
 
     /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these arguments needs. If `apps` is
@@ -57,14 +59,14 @@ impl Tables {
             return BTreeSet::new();
         }
         let apps: BTreeSet<_> = match apps {
-            [] => self.ask(|view| {
+            [] => self.query(|view| {
                 let due = due::earliest(view, None, due_before_ms, limit.into())?;
                 due.iter().filter_map(|key| timers::owner(view, Queue::Fallback, key).transpose()).collect()
             }),
             _ => apps.iter().copied().collect(),
         };
         let zones = |app| {
-            let of_records = self.ask(|view| crate::terminal::records::zones(view, app));
+            let of_records = self.query(|view| crate::terminal::records::zones(view, app));
             self.time_zones(app).into_iter().chain(of_records).chain([self.profile_defaults(app).time_zone])
         };
         apps.into_iter().flat_map(zones).collect()
@@ -72,15 +74,15 @@ impl Tables {
 
     /// Returns whether a push's fallback hands over users. `push` must be its own id, not that of one of its waves.
     pub fn is_fallback_per_user(&self, push: PushId) -> bool {
-        self.ask(|view| names::count(view, push)).is_some()
+        self.query(|view| names::count(view, push)).is_some()
     }
 
     pub fn handed_over(&self, push: PushId) -> TerminalSet {
-        self.ask_snapshot(|tables| WakeSet::HandedOver.all(tables, push)).into()
+        self.query_snapshot(|tables| WakeSet::HandedOver.all(tables, push)).into()
     }
 
     pub fn is_handed_over(&self, push: PushId, no: TerminalNo) -> bool {
-        self.ask(|view| WakeSet::HandedOver.block(view, push, no.block())).contains(no.0)
+        self.query(|view| WakeSet::HandedOver.block(view, push, no.block())).contains(no.0)
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets, name: &str) -> Result<(
     txn.delete(own);
     let others =
         |row: &[u8]| row.chunks(8).filter(|it| *it != hash.to_be_bytes()).flatten().copied().collect();
-    if let Some(others) = txn.show(&bucket, others)? {
+    if let Some(others) = txn.with_value(&bucket, others)? {
         txn.put_bytes(bucket, others);
     }
     Ok(())

@@ -68,18 +68,18 @@ impl Tables {
     /// Returns those of the next `limit` handed-over terminals that may still be contacted. The page ends before an
     /// item that waits because of a pause or a budget.
     pub fn hand_overs(&self, from: StreamCursor, limit: usize) -> HandOverPage {
-        let page = self.ask_snapshot(|tables| open_page(tables, from, limit).map(Some));
+        let page = self.query_snapshot(|tables| open_page(tables, from, limit).map(Some));
         page.unwrap_or(HandOverPage { items: Vec::new(), next: from })
     }
 
     /// Returns the number that an app's next batch will have.
     pub fn hand_overs_end(&self, app: AppId) -> u64 {
-        self.ask(|view| read(view, &keys::next_hand_over(app))).unwrap_or(0)
+        self.query(|view| read(view, &keys::next_hand_over(app))).unwrap_or(0)
     }
 
     /// Returns when the first batch at or after `from` was handed over, in log time.
     pub fn next_hand_over_ms(&self, from: StreamCursor) -> Option<u64> {
-        let next = self.ask(|view| next_batch(view, gate::of(view, from.app())?.skip_discarded(from)));
+        let next = self.query(|view| next_batch(view, gate::of(view, from.app())?.skip_discarded(from)));
         next.map(|(_, batch)| batch.at_ms)
     }
 

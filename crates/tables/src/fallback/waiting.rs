@@ -42,7 +42,7 @@ pub enum ItemPlace {
 impl Tables {
     /// Counts the items in up to `batches_max` batches from a position on.
     pub fn waiting_hand_overs(&self, from: StreamCursor, batches_max: usize) -> WaitingItems {
-        let counted = self.ask_snapshot(|tables| count(tables, from, batches_max).map(Some));
+        let counted = self.query_snapshot(|tables| count(tables, from, batches_max).map(Some));
         counted.unwrap_or(WaitingItems { from, end_batch: from.index(), items: 0, has_more: false })
     }
 
@@ -54,7 +54,7 @@ impl Tables {
         no: TerminalNo,
     ) -> Option<ItemPlace> {
         let mut next = self.fallback(push)?.last_batch;
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             for _ in 0..SEARCHED_MAX {
                 let Some(number) = next else { break };
                 let Some(batch) = read::<HandOverRow>(tables, &keys::hand_over(posted.app(), number))? else {

@@ -68,7 +68,7 @@ pub(crate) struct NewPush {
     pub(crate) head: PushHead<LeaderMs>,
     pub(crate) pending: TerminalSet,
     pub(crate) is_whole_audience: bool,
-    pub(crate) shown: bool,
+    pub(crate) reaches_best_effort: bool,
     pub(crate) marked: TerminalSet,
     collapses: bool,
     will_of: Option<TerminalId>,
@@ -78,8 +78,16 @@ pub(crate) struct NewPush {
 impl NewPush {
     /// Tells the leader to dispatch the push, unless its waves will be dispatched instead.
     pub(crate) fn hint(self, txn: &mut Txn<'_>, message: Message) {
-        let Self { head, pending, is_whole_audience, shown, marked, collapses, will_of, has_waves: false } =
-            self
+        let Self {
+            head,
+            pending,
+            is_whole_audience,
+            reaches_best_effort,
+            marked,
+            collapses,
+            will_of,
+            has_waves: false,
+        } = self
         else {
             return;
         };
@@ -90,7 +98,7 @@ impl NewPush {
             message: Arc::new(message),
             pending,
             is_whole_audience,
-            shown,
+            reaches_best_effort,
             marked,
             collapses,
             will_of,
@@ -151,14 +159,14 @@ pub(crate) fn insert(
     let release = release.or_else(|| needs_waves.then(|| release::due_at(txn.now_ms())));
     let expires_at_ms = release.map_or(txn.now_ms(), |release| release.due_ms).saturating_add(ttl_ms);
     let head = options.head(push, expires_at_ms);
-    let shown = audience.shown;
+    let reaches_best_effort = audience.reaches_best_effort;
     let marked = audience.marked.clone();
     let audience_len = audience.len();
     let (pending, collapses) = if is_kept(kind, audience_len, by_back_end) {
         let row = PushRow {
             app,
             kind,
-            shown,
+            reaches_best_effort,
             size,
             accepted_at_ms: txn.now_ms(),
             expires_at_ms,
@@ -215,7 +223,7 @@ pub(crate) fn insert(
         head,
         pending,
         is_whole_audience,
-        shown,
+        reaches_best_effort,
         marked,
         collapses,
         will_of,

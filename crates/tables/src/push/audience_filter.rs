@@ -51,7 +51,7 @@ impl AudienceFilter {
         let Some(late) = &filter.late else { return Ok(Self { ignores_opt_out, meant: None }) };
         let meant = resolve(txn, sets.id, late, Matching::Now)?;
         if !filter.awaits_audience {
-            return Ok(Self { ignores_opt_out, meant: Some(meant.any) });
+            return Ok(Self { ignores_opt_out, meant: Some(meant.terminals) });
         }
         // A stored audience cannot grow, so a push at a local time also stores the terminals that may match
         // later. For example, a reminder for those who got a campaign may begin in eastern zones before that
@@ -60,13 +60,15 @@ impl AudienceFilter {
         let eventual =
             has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
         let (audience, meant) = match eventual {
-            Some(eventual) if eventual.len() > meant.len() => {
-                (without_unmatched_over_quota(txn, sets.row.app, eventual, &meant.any)?, Some(meant.any))
-            }
+            Some(eventual) if eventual.len() > meant.len() => (
+                without_unmatched_over_quota(txn, sets.row.app, eventual, &meant.terminals)?,
+                Some(meant.terminals),
+            ),
             _ => (meant, None),
         };
         txn.put(keys::audience_filter(sets.id), &AudienceFilterRow { awaits_audience: false, ..filter });
-        (sets.row.audience_len, sets.row.shown) = (audience.len(), audience.shown);
+        (sets.row.audience_len, sets.row.reaches_best_effort) =
+            (audience.len(), audience.reaches_best_effort);
         frozen::store(txn, sets, audience)?;
         verdict::note_frozen(txn, sets.id);
         deadlines::start_for_over_quota(txn, sets)?;
@@ -110,12 +112,12 @@ fn without_unmatched_over_quota(
         return Ok(audience);
     }
     let mut over_quota = TerminalSet::new();
-    for no in audience.any.iter().filter(|no| !matching.contains(*no)) {
+    for no in audience.terminals.iter().filter(|no| !matching.contains(*no)) {
         if full::is_over_quota(txn, app, no)? {
             over_quota.insert(no);
         }
     }
-    for set in [&mut audience.any, &mut audience.marked, &mut audience.personal] {
+    for set in [&mut audience.terminals, &mut audience.marked, &mut audience.personal] {
         *set -= &over_quota;
     }
     Ok(audience)

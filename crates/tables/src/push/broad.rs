@@ -122,7 +122,7 @@ pub(super) fn accept(
 ) -> Result<Vec<(u8, u64)>, StoreError> {
     let len = audience.len();
     let all_marked = audience.marked.bitmap();
-    for (block, any) in by_block(&audience.any.bitmap()) {
+    for (block, any) in by_block(&audience.terminals.bitmap()) {
         let marked = &any & &*all_marked;
         if is_sparse(any.len(), any.len()) {
             let rows = index.of_terminals(txn, &any, &marked, value)?;

@@ -42,7 +42,7 @@ impl Tables {
         limit: usize,
     ) -> FoundCampaigns {
         let now_ms = self.view().head.at_ms;
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut found = FoundCampaigns::default();
             let mut newest_by_label = BTreeMap::new();
             let (mut examined, mut last) = (0, None);

@@ -29,7 +29,7 @@ impl Tables {
         if caps.is_empty() {
             return TerminalSet::new();
         }
-        let capped = self.ask_snapshot(|tables| {
+        let capped = self.query_snapshot(|tables| {
             let mut capped = RoaringBitmap::new();
             for (_, part) in by_block(&terminals.bitmap()) {
                 let persons = column::persons(tables, app, &part)?;
@@ -46,7 +46,7 @@ impl Tables {
 
     /// Returns how many of these users have no device, and have reached one of these caps.
     pub fn capped_without_device(&self, app: AppId, caps: &[Cap], users: &BTreeSet<String>) -> u64 {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut persons = RoaringBitmap::new();
             for user in users.iter().filter(|_| !caps.is_empty()) {
                 let row = read::<AliasRow>(tables, &keys::alias(app, user))?;
@@ -62,7 +62,7 @@ impl Tables {
     /// Returns the earliest due time, up to `now_ms`, at which a push stops counting against a frequency cap,
     /// and the app of that cap.
     pub fn caps_due(&self, now_ms: u64) -> Option<(u64, AppId)> {
-        self.ask(|view| {
+        self.query(|view| {
             let all =
                 if view.agreed.has_rules { view.keys(&keys::has_rules(), usize::MAX)? } else { Vec::new() };
             let mut firsts = Vec::new();
@@ -89,7 +89,8 @@ pub(crate) fn admit(
     let mut full = RoaringBitmap::new();
     for (block, mut new) in by_block(&distinct(persons)) {
         let counted = keys::in_block(keys::counted_persons(push), block);
-        new -= txn.show(&counted, |bytes| decode_set(&counted, bytes))?.transpose()?.unwrap_or_default();
+        new -=
+            txn.with_value(&counted, |bytes| decode_set(&counted, bytes))?.transpose()?.unwrap_or_default();
         full |= at_any_cap(txn, app, caps, block, &new)?;
         new -= &full;
         if !new.is_empty() {
@@ -169,7 +170,7 @@ fn take_places(
             break;
         }
         let key = keys::cap_place(app, cap, block, place);
-        let taken = txn.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+        let taken = txn.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
         let taking = &persons - &taken;
         persons &= taken;
         if !taking.is_empty() {

@@ -56,25 +56,25 @@ pub struct ToCollapse {
 
 impl Tables {
     /// Returns up to `limit` pushes that are marked as having older ones to replace, in id order.
-    pub fn collapses(&self, limit: usize) -> Vec<PushId> {
-        self.ask(|view| marked(view, limit))
+    pub fn pushes_with_older_to_replace(&self, limit: usize) -> Vec<PushId> {
+        self.query(|view| marked(view, limit))
     }
 
     /// Returns the next page of the pushes that `by` replaces, from up to `limit` index rows. Returns `None`
-    /// if `by` is not one of [`Self::collapses`].
+    /// if `by` is not one of [`Self::pushes_with_older_to_replace`].
     pub fn to_collapse(&self, by: PushId, limit: usize) -> Option<ToCollapse> {
-        self.ask(|view| to_collapse(view, by, limit))
+        self.query(|view| to_collapse(view, by, limit))
     }
 
     /// Returns up to `limit` pushes after `after`, in id order, that must no longer be handed to some pending terminal:
     /// a newer push has replaced them there, or `PushSets::take_back` has stopped them.
     pub fn collapsing_after(&self, after: PushId, limit: usize) -> Vec<PushId> {
-        self.ask(|view| collapsing(view, after, limit))
+        self.query(|view| collapsing(view, after, limit))
     }
 
     /// Returns the terminals for which a push is replaced, but still pending because it is in flight.
     pub fn collapsing(&self, push: PushId) -> TerminalSet {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.replaced(view)?))).unwrap_or_default()
+        self.query_push(push, |view, push| Ok(TerminalSet::from(push.replaced(view)?))).unwrap_or_default()
     }
 }
 

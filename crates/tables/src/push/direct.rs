@@ -43,7 +43,7 @@ pub(crate) fn insert(
     }
     let mut targets =
         [SmallTarget { no: 0, marked: false, state: State::Pending.code(), reported: 0 }; DIRECT_TARGETS_MAX];
-    for (target, no) in targets.iter_mut().zip(audience.any.iter()) {
+    for (target, no) in targets.iter_mut().zip(audience.terminals.iter()) {
         if full::is_over_quota(txn, app, no)? {
             return Ok(None);
         }
@@ -59,7 +59,7 @@ pub(crate) fn insert(
     }
     txn.note_accepted(app, id, len);
     spans::add(txn, app, id)?;
-    for no in audience.any.iter() {
+    for no in audience.terminals.iter() {
         // `increment` needs the cached count, which loading another terminal's count may have evicted.
         if len > 1 {
             owed_count::get(txn, no)?;
@@ -70,7 +70,7 @@ pub(crate) fn insert(
         offset: 0,
         targets_end: 0,
         kind,
-        shown: audience.shown,
+        reaches_best_effort: audience.reaches_best_effort,
         urgent,
         has_personal: false,
         has_category: false,

@@ -25,7 +25,7 @@ impl Tables {
     /// Like [`Self::message`], but returns `None` without reading the message if it exceeds `size_max`.
     pub fn message_within(&self, push: PushId, size_max: usize) -> Option<Message> {
         let fits = |push: &PushSets| push.row.size <= size_max as u64;
-        self.ask_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
+        self.query_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
     }
 
     /// Examines the next `limit` pushes and waves in `after+1..=upto`, for a dispatcher that has missed hints (I7).
@@ -36,7 +36,7 @@ impl Tables {
         upto: PushId,
         limit: usize,
     ) -> (Vec<Arc<AcceptedPush>>, PushId) {
-        let found = self.ask(|view| {
+        let found = self.query(|view| {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut accepted = Vec::new();
             for id in ids {
@@ -49,7 +49,7 @@ impl Tables {
 
     /// Like `accepted_after`, but returns only the ids of the pushes and waves with QoS 0.
     pub fn pending_qos0(&self, after: PushId, upto: PushId, limit: usize) -> (Vec<PushId>, PushId) {
-        self.ask(|view| {
+        self.query(|view| {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut found = Vec::new();
             for id in ids {
@@ -65,17 +65,17 @@ impl Tables {
     }
 
     pub fn is_deliverable(&self, push: PushId) -> bool {
-        self.ask_push(push, |_, push| Ok(is_live(&push.row))).unwrap_or(false)
+        self.query_push(push, |_, push| Ok(is_live(&push.row))).unwrap_or(false)
     }
 
     /// Returns a push's released, pending terminals, grouped by the id under which it is dispatched to them.
     pub fn pending_by_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
-        self.ask_push(push, pending_by_id).unwrap_or_default()
+        self.query_push(push, pending_by_id).unwrap_or_default()
     }
 
     /// Like [`Self::pending_by_id`], but includes the waves without pending terminals.
     pub fn pending_by_every_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
-        self.ask_push(push, |view, push| {
+        self.query_push(push, |view, push| {
             let parts = pending_by_id(view, push)?;
             if push.row.release.is_none() {
                 return Ok(parts);
@@ -88,12 +88,12 @@ impl Tables {
 
     /// Returns whether quiet hours apply to a push or wave, which they do if it is from a back-end and not urgent.
     pub fn obeys_quiet_hours(&self, push: PushId) -> bool {
-        self.ask_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
+        self.query_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
     }
 
     /// Returns the ids under which a push is dispatched: its own, or those of its waves.
     pub fn dispatched_as(&self, push: PushId) -> Vec<PushId> {
-        self.ask_push(push, |view, push| match push.row.release {
+        self.query_push(push, |view, push| match push.row.release {
             None => Ok(vec![push.id]),
             Some(_) => Ok(push.waves(view)?.iter().map(|(wave, _)| *wave).collect()),
         })
@@ -102,7 +102,7 @@ impl Tables {
 
     /// Returns the id under which a push is dispatched to a terminal of its audience, or `None` before its release.
     pub fn dispatched_to(&self, push: PushId, no: TerminalNo) -> Option<PushId> {
-        self.ask_push(push, |view, push| match push.row.release {
+        self.query_push(push, |view, push| match push.row.release {
             None => Ok(Some(push.id)),
             Some(_) => Ok(waves::with_terminal(view, push.id, no)?.map(|(id, _)| id)),
         })
@@ -152,7 +152,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
     let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
     let Some(message) = push.message(view)? else { return Ok(None) };
     // Best-effort subscribers get one copy of a push with a plan, with its first wave.
-    let shown = push.row.shown
+    let reaches_best_effort = push.row.reaches_best_effort
         && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
     Ok(Some(Arc::new(AcceptedPush {
         head: push.row.options.head(id, push.expires_at_ms()),
@@ -162,7 +162,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         // Leave out the terminals for which the push is replaced or taken back.
         pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         is_whole_audience: false,
-        shown,
+        reaches_best_effort,
         marked: TerminalSet::from(push.marked(view)?),
         collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
         will_of: None,

@@ -29,18 +29,18 @@ pub struct Edition {
 
 impl Tables {
     pub fn is_localized(&self, push: PushId) -> bool {
-        self.ask_push(push, localized::row).flatten().is_some()
+        self.query_push(push, localized::row).flatten().is_some()
     }
 
     /// Returns the text and times of a push for terminal `no`, or `None` if the push is not localized.
     pub fn edition(&self, push: PushId, no: TerminalNo) -> Option<Edition> {
-        self.ask_push(push, |view, push| edition(view, push, no, None))?
+        self.query_push(push, |view, push| edition(view, push, no, None))?
     }
 
     /// Like [`Self::edition`], but uses the language and time zone of `profile` instead of the terminal's. A
     /// fallback per user passes the user's profile.
     pub fn user_edition(&self, push: PushId, no: TerminalNo, profile: &Profile) -> Option<Edition> {
-        self.ask_push(push, |view, push| edition(view, push, no, Some(profile)))?
+        self.query_push(push, |view, push| edition(view, push, no, Some(profile)))?
     }
 }
 

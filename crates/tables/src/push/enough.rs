@@ -46,7 +46,7 @@ const ROWS_PER_RECEIPT: usize = 6;
 impl Tables {
     /// Returns the push's `enough` option: the receipt from one device that settles it for the user's other devices.
     pub fn enough(&self, push: PushId) -> Option<Enough> {
-        self.ask(|view| if view.agreed.has_enough { read(view, &keys::enough(push)) } else { Ok(None) })
+        self.query(|view| if view.agreed.has_enough { read(view, &keys::enough(push)) } else { Ok(None) })
     }
 
     /// Returns whether the push is dismissed for this terminal, because another device of its user met the push's
@@ -55,7 +55,7 @@ impl Tables {
         let has_enough = self.view().agreed.has_enough;
         has_enough
             && self
-                .ask_push(push, |view, push| {
+                .query_push(push, |view, push| {
                     Ok(WakeSet::Dismissed.block(view, push.id, no.block())?.contains(no.0))
                 })
                 .unwrap_or(false)

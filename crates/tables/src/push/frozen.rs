@@ -24,7 +24,7 @@ pub(super) fn store(
     sets: &mut PushSets,
     audience: Resolved,
 ) -> Result<(TerminalSet, bool), StoreError> {
-    let all = &audience.any;
+    let all = &audience.terminals;
     txn.note_accepted(sets.row.app, sets.id, sets.row.audience_len);
     let value = sets.owed_value();
     personal::store(txn, sets, &audience);
@@ -48,14 +48,14 @@ pub(super) fn store(
         let value = OwedValue { held: sets.row.release.is_some(), ..value };
         let targets = small::accept(txn, sets.row.app, of, &audience, value)?;
         let over_quota = small::in_state(&targets, OVER_QUOTA);
-        let pending = audience.any - &over_quota;
+        let pending = audience.terminals - &over_quota;
         txn.note(sets.row.app, sets.id, OVER_QUOTA.code(), over_quota);
         sets.row.audience = AudienceRow::Small(targets);
         pending
     } else {
         keyed.into_iter().for_each(|keyed| keyed.insert(txn, collapse_keys::BROAD, sets.id));
         sets.row.audience = AudienceRow::Broad(broad::accept(txn, sets.index(), &audience, value)?);
-        audience.any
+        audience.terminals
     };
     Ok((pending, collapses))
 }

@@ -64,7 +64,7 @@ impl AckDelay {
         }
         let limit = txn.settings().owed_per_terminal_max;
         let refused_from = limit.saturating_mul(REFUSED_FROM);
-        for no in audience.any.iter().filter(|no| !audience.marked.contains(*no)) {
+        for no in audience.terminals.iter().filter(|no| !audience.marked.contains(*no)) {
             let mut owed = u64::from(owed_count::get(txn, no)?);
             if owed >= limit && deferred::is_cut_off(txn, &txn.agreed, no)? {
                 // Discount the pushes that the terminal's deferred cut-off is about to settle.

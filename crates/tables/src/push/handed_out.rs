@@ -17,14 +17,14 @@ use crate::{
 impl Tables {
     /// Returns the member whose session has begun the QoS 2 delivery of a share's push.
     pub fn begun_by(&self, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
-        self.ask(|view| resuming_terminal(view, push, share))
+        self.query(|view| resuming_terminal(view, push, share))
     }
 
     /// Returns whether [`Self::begun_by`] finds a member for any of `pushes`, which must be sorted.
     pub fn is_any_begun(&self, pushes: impl Iterator<Item = PushId>, share: TerminalNo) -> bool {
         let prefixes: Vec<_> = pushes.map(|push| keys::handed_out_for(push, share)).collect();
         let (Some(first), Some(last)) = (prefixes.first(), prefixes.last()) else { return false };
-        self.ask(|view| {
+        self.query(|view| {
             let mut rows = view.db.steps(first, keys::prefix_end(last))?;
             prefixes.iter().try_fold(false, |is_found, prefix| Ok(is_found || rows.has(prefix)?))
         })

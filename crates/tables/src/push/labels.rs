@@ -41,7 +41,7 @@ pub struct CampaignPush {
 impl Tables {
     /// Returns up to `limit` pushes of a campaign after `after`, oldest first. Does not delay commits.
     pub fn campaign(&self, app: AppId, label: &PushLabel, after: PushId, limit: usize) -> Vec<CampaignPush> {
-        self.answered(self.scan_all(|tables| {
+        self.or_record_failure(self.scan_all(|tables| {
             let mut pushes = Vec::new();
             for id in campaign(tables, app, label, after, limit)? {
                 pushes.extend(PushSets::open(tables, id)?.map(|sets| CampaignPush {
@@ -124,7 +124,7 @@ pub(crate) fn visit_audience(
         }
         let terminals = match who {
             Who::Pending => {
-                sign_outs::without_taken(tables, &sets, sets.all_in_state(tables, State::Pending)?)?
+                sign_outs::without_signed_out(tables, &sets, sets.all_in_state(tables, State::Pending)?)?
             }
             Who::Delivered => sets.all_in_state(tables, State::Delivered)?,
             Who::Reported(what) => sets.reported(tables, what)?,

@@ -28,7 +28,7 @@ pub(crate) fn note(
 
 pub(crate) fn of(tables: &impl Read, push: PushId, what: AppReceipt) -> Result<RoaringBitmap, StoreError> {
     let key = keys::late_reports(push, what);
-    Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
+    Ok(tables.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
 }
 
 /// Deletes the late reports and the button clicks of a purged push.

@@ -111,7 +111,7 @@ impl Tables {
             (PushId::new(last.partition(), view.head.oldest_push), PushId(last.0 + 1))
         };
         let level = self.level();
-        self.answered(self.scan_all(|tables| {
+        self.or_record_failure(self.scan_all(|tables| {
             let mut end = query.before.map_or(next, |before| before.min(next));
             if let Some(until_ms) = query.until_ms {
                 let is_early = |key: &[u8], bytes: &[u8]| {
@@ -144,7 +144,7 @@ impl Tables {
     }
 
     pub fn push_by_key(&self, app: AppId, key: &str) -> Option<PushId> {
-        let row = self.ask(|view| read::<IdempotencyRow>(view, &keys::idempotency(app, key)));
+        let row = self.query(|view| read::<IdempotencyRow>(view, &keys::idempotency(app, key)));
         row.map(|row| row.push)
     }
 }

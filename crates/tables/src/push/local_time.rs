@@ -21,14 +21,14 @@ use crate::{
 
 impl Tables {
     pub fn local_time_of(&self, push: PushId) -> Option<(String, IfPast)> {
-        let local = self.ask_push(push, localized::row)??.local_time?;
+        let local = self.query_push(push, localized::row)??.local_time?;
         Some((local.text, local.if_past))
     }
 
     /// Returns the true time at which a push at a local time next reaches a zone that its app uses. Returns `None` if
     /// no such zone is left, the release is not waiting, or it is still pacing the terminals of an earlier zone.
     pub fn next_zone_time(&self, push: PushId) -> Option<u64> {
-        self.ask_push(push, |view, push| {
+        self.query_push(push, |view, push| {
             let release = push.row.release.filter(|release| release.phase == ReleasePhase::Waiting);
             let local = localized::row(view, push)?.and_then(|row| row.local_time);
             let Some((release, local)) = release.zip(local) else { return Ok(None) };

@@ -22,7 +22,7 @@ impl Tables {
         // Read the young bundles before taking the snapshot. If a bundle stops being young in between, the snapshot has
         // its owed rows.
         let young = self.view().young.owed_ids(no).collect();
-        self.ask_snapshot(|tables| pending_for(tables, young, no, everything))
+        self.query_snapshot(|tables| pending_for(tables, young, no, everything))
     }
 }
 

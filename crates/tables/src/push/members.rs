@@ -136,7 +136,7 @@ pub(super) fn wave_of(
     };
     let released = keys::released_members(push, no.block());
     let mut wave = None;
-    if tables.show(&released, |bytes| contains(&released, bytes))?.transpose()? == Some(true) {
+    if tables.with_value(&released, |bytes| contains(&released, bytes))?.transpose()? == Some(true) {
         scan_from(tables, push, no, &mut |key, bytes| {
             if contains(key, bytes)? {
                 wave = Some(keys::push_in(key)?);
@@ -153,5 +153,5 @@ fn scan_from(tables: &impl Read, push: PushId, no: TerminalNo, visit: Visit<'_>)
 }
 
 fn set(tables: &impl Read, key: &Key) -> Result<RoaringBitmap, StoreError> {
-    Ok(tables.show(key, |bytes| decode_set(key, bytes))?.transpose()?.unwrap_or_default())
+    Ok(tables.with_value(key, |bytes| decode_set(key, bytes))?.transpose()?.unwrap_or_default())
 }

@@ -26,7 +26,7 @@ impl Tables {
     /// dismissed for the terminal.
     pub fn is_outdated(&self, push: PushId, no: TerminalNo) -> bool {
         let has_enough = self.view().agreed.has_enough;
-        has_enough && self.ask_push(push, |view, push| is_outdated(view, push, no)).unwrap_or(false)
+        has_enough && self.query_push(push, |view, push| is_outdated(view, push, no)).unwrap_or(false)
     }
 }
 

@@ -28,11 +28,11 @@ pub struct Unfinished {
 impl Tables {
     /// Returns the pushes whose release waits for its next wave and is not held, earliest due first.
     pub fn scheduled(&self) -> Vec<PushId> {
-        self.ask(waiting)
+        self.query(waiting)
     }
 
     pub fn unfinished(&self, pushes: &[PushId]) -> Vec<Unfinished> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut all = Vec::new();
             for push in pushes {
                 let Some(PushSets { row, .. }) = PushSets::open(view, *push)? else { continue };
@@ -50,7 +50,7 @@ impl Tables {
     }
 
     pub fn still_held(&self, pushes: &[PushId]) -> Vec<PushId> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut held = Vec::new();
             for push in pushes {
                 let release = PushSets::open(view, *push)?.and_then(|sets| sets.row.release);

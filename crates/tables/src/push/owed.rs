@@ -70,13 +70,13 @@ impl Tables {
         now_ms: u64,
         limit: usize,
     ) -> Vec<OwedRow> {
-        self.ask(|view| list(view, no, (after, upto), now_ms, limit))
+        self.query(|view| list(view, no, (after, upto), now_ms, limit))
     }
 
     /// Returns the terminals in `nos`, which must be in ascending order, that may be owed a push. Reads the
     /// index in one pass.
     pub fn who_is_owed(&self, nos: &[TerminalNo]) -> TerminalSet {
-        self.ask(|view| who_is_owed(view, nos))
+        self.query(|view| who_is_owed(view, nos))
     }
 
     /// Returns a terminal's next pushes, like [`Tables::owed`] but urgent ones first. `after` has a position for each
@@ -93,7 +93,7 @@ impl Tables {
         limit: usize,
         turn: usize,
     ) -> Option<Vec<OwedRow>> {
-        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::run_budget(turn), &mut None))
+        self.query(|view| page(view, no, (after, upto), now_ms, limit, search::run_budget(turn), &mut None))
     }
 
     /// Like the first turn of [`Self::owed_page`], for each request. Consecutive requests with ascending terminal
@@ -106,7 +106,7 @@ impl Tables {
     ) -> Vec<Option<Vec<OwedRow>>> {
         let mut pages = Vec::with_capacity(requests.len());
         while pages.len() < requests.len() && self.failure().is_none() {
-            self.ask(|view| some_pages(view, &requests[pages.len()..], (upto, now_ms), &mut pages));
+            self.query(|view| some_pages(view, &requests[pages.len()..], (upto, now_ms), &mut pages));
         }
         pages.resize(requests.len(), None);
         pages
@@ -124,13 +124,13 @@ impl Tables {
     /// Returns the lowest id among a terminal's pending pushes, released or not. Reads the terminal's whole backlog.
     pub fn oldest_owed(&self, no: TerminalNo) -> Option<PushId> {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
-        turns.find_map(|turn| self.ask(|view| oldest(view, no, search::run_budget(turn)))).flatten()
+        turns.find_map(|turn| self.query(|view| oldest(view, no, search::run_budget(turn)))).flatten()
     }
 
     /// Repeats a [`Search`] until it completes. Apply can run between the turns.
     fn count_in_turns(&self, count: impl Fn(&View, usize) -> Result<Option<usize>, StoreError>) -> usize {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
-        turns.find_map(|turn| self.ask(|view| count(view, search::run_budget(turn)))).unwrap_or(0)
+        turns.find_map(|turn| self.query(|view| count(view, search::run_budget(turn)))).unwrap_or(0)
     }
 }
 

@@ -52,7 +52,7 @@ impl Tables {
             }
             Ok(if page.len() < limit { None } else { page.pop() })
         });
-        pending_count.after = self.answered(counted);
+        pending_count.after = self.or_record_failure(counted);
         pending_count.after.is_none()
     }
 }

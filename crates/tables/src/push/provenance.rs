@@ -37,7 +37,7 @@ pub struct PushSource {
 impl Tables {
     /// Returns where a push comes from. A wave's id stands for its whole push.
     pub fn push_source(&self, push: PushId) -> Option<PushSource> {
-        self.ask_push(push, |view, push| {
+        self.query_push(push, |view, push| {
             let mut provenance = push.provenance(view)?;
             if let Some((erased, provenance)) =
                 super::erasure::unfinished(view, push.row.app)?.zip(provenance.as_mut())
@@ -57,7 +57,7 @@ impl Tables {
     }
 
     pub(crate) fn obeys_opt_outs(&self, push: PushId) -> bool {
-        self.ask_push(push, |view, push| push.obeys_opt_outs(view)).unwrap_or(false)
+        self.query_push(push, |view, push| push.obeys_opt_outs(view)).unwrap_or(false)
     }
 }
 

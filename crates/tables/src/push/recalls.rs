@@ -33,14 +33,14 @@ const FORGET_DISMISSALS_MAX: usize = 4_096;
 impl Tables {
     /// Returns whether terminals should stop showing a push.
     pub fn is_recalled(&self, push: PushId) -> bool {
-        self.ask_push(push, is_recalled).unwrap_or(false)
+        self.query_push(push, is_recalled).unwrap_or(false)
     }
 
     /// Returns the recall or dismissal of a push, if the push had been released to this terminal. The dismissal of a
     /// newer push with its collapse key counts too.
     pub fn recall_for(&self, push: PushId, no: TerminalNo) -> Option<Recall> {
         let is_dismissed = self.is_dismissed(push, no) || self.is_outdated(push, no);
-        let id = self.ask_push(push, |view, push| {
+        let id = self.query_push(push, |view, push| {
             Ok((is_dismissed || is_recalled(view, push)? && push.state_of(view, no)?.is_some())
                 .then_some(push.id))
         })??;
@@ -50,12 +50,12 @@ impl Tables {
 
     /// Returns the id by which terminals know the push that is dispatched under `wave`.
     pub fn shown_as(&self, wave: PushId) -> Option<PushId> {
-        self.ask_push(wave, |view, push| shown_as(view, push, wave))
+        self.query_push(wave, |view, push| shown_as(view, push, wave))
     }
 
     /// Returns the metadata of a push, without reading its message.
     pub fn push_metadata(&self, id: PushId) -> Option<PushMetadata> {
-        self.ask_push(id, |view, push| {
+        self.query_push(id, |view, push| {
             Ok(PushMetadata {
                 id: shown_as(view, push, id)?,
                 time_ms: release::released_at_ms(view, id, push)?,
@@ -70,11 +70,11 @@ impl Tables {
     /// Returns the next page of recalls after the position `after`: the position at which the page ends, and
     /// each recall with the terminals to notify. Returns `None` if no recall follows.
     pub fn recalls_after(&self, after: u64) -> Option<(u64, Vec<(Recall, TerminalSet)>)> {
-        let page = self.ask(|view| page_after(view, after));
+        let page = self.query(|view| page_after(view, after));
         if page.is_empty() {
             return None;
         }
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let (mut upto, mut recalls, mut audience_len) = (after, Vec::new(), 0);
             for (position, id) in page {
                 upto = position;

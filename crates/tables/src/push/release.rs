@@ -55,7 +55,7 @@ impl Tables {
     /// Returns the pushes whose release is due at `now_ms`, each with whether its next stage depends on how many
     /// terminals it has reached. `app` must be one of [`Self::apps_due`], or `None` for all apps.
     pub fn releases_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
-        self.ask(|view| {
+        self.query(|view| {
             let asks =
                 |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| needs_reached_count(&sets))));
             due(view, app, now_ms, limit)?.into_iter().map(asks).collect()
@@ -64,12 +64,12 @@ impl Tables {
 
     /// Returns when a push was released under this id, its own or a wave's, as a true time.
     pub fn released_at_ms(&self, id: PushId) -> Option<u64> {
-        self.ask_push(id, |view, push| released_at_ms(view, id, push))
+        self.query_push(id, |view, push| released_at_ms(view, id, push))
     }
 
     /// Estimates the rows that a step of a push reads to find its terminals' time zones.
     pub fn zone_rows(&self, push: PushId) -> u64 {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(sets) = PushSets::open(view, push)? else { return Ok(0) };
             if local_time::of(view, &sets)?.is_none() {
                 return Ok(0);
@@ -81,7 +81,7 @@ impl Tables {
     /// Returns whether expiring a push at `now_ms` would first advance its release one last time. That
     /// happens if the push has a local time and a fallback, and both its release and its expiry are due.
     pub fn expiry_releases(&self, push: PushId, now_ms: u64) -> bool {
-        self.ask(|view| {
+        self.query(|view| {
             let sets = if view.agreed.has_fallbacks { PushSets::open(view, push)? } else { None };
             let Some((release, sets)) = sets.and_then(|sets| sets.row.release.map(|it| (it, sets))) else {
                 return Ok(false);
@@ -94,7 +94,7 @@ impl Tables {
 
     /// Returns up to `limit` pushes whose release has halted and that await their recall, with their apps, in id order.
     pub fn halted(&self, limit: usize) -> Vec<(AppId, PushId)> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut halted = Vec::new();
             for key in view.keys(&keys::halteds(), limit)? {
                 let push = PushSets::open(view, keys::push_in(&key)?)?;
@@ -105,7 +105,7 @@ impl Tables {
     }
 
     /// Returns whether schedules are still being adjusted to a correction of the true time.
-    pub fn schedules_follow(&self) -> bool {
+    pub fn is_adjusting_schedules(&self) -> bool {
         self.time().next.is_some()
     }
 }

@@ -75,14 +75,14 @@ impl<'a> Search<'a> {
         while from < *end && !self.has_given_up() {
             let ahead = view.runs.lock().ahead(&from, no);
             let (border, is_new, is_old) = match ahead {
-                Ahead::Run { end, count, is_current, is_at_its_begin }
-                    if count == 0 || (found.is_none() && is_current && is_at_its_begin) =>
+                Ahead::Run { end, count, is_current, is_at_start }
+                    if count == 0 || (found.is_none() && is_current && is_at_start) =>
                 {
                     (from, all) = (end, all + count);
                     continue;
                 }
-                Ahead::Run { end, is_current, is_at_its_begin, .. } => {
-                    (Some(end), false, is_at_its_begin && !is_current)
+                Ahead::Run { end, is_current, is_at_start, .. } => {
+                    (Some(end), false, is_at_start && !is_current)
                 }
                 Ahead::Unknown(next) => (next, true, false),
             };
@@ -177,7 +177,7 @@ fn cached(
         return Ok(kept);
     }
     let kept = read()?;
-    if is_kept_empty || !kept.is_nothing() {
+    if is_kept_empty || !kept.has_no_rows() {
         view.owed.lock().insert(all, kept.clone());
     }
     Ok(kept)

@@ -34,7 +34,7 @@ pub(super) fn accept(
     value: OwedValue,
 ) -> Result<Vec<SmallTarget>, StoreError> {
     let mut targets = Vec::with_capacity(audience.len() as usize);
-    for terminal in audience.any.iter() {
+    for terminal in audience.terminals.iter() {
         let marked = audience.marked.contains(terminal);
         let state = if full::is_over_quota(txn, app, terminal)? { OVER_QUOTA } else { State::Pending };
         if state == State::Pending {

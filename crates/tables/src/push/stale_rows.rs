@@ -71,7 +71,7 @@ fn delete(txn: &mut Txn<'_>, urgent: bool, rows: &Rows) {
 }
 
 pub(super) fn has_any(txn: &Txn<'_>, push: PushId, block: u16) -> Result<bool, StoreError> {
-    Ok(txn.agreed.deferred.items > 0 && txn.show(&keys::stale_owed(push, block), |_| ())?.is_some())
+    Ok(txn.agreed.deferred.items > 0 && txn.with_value(&keys::stale_owed(push, block), |_| ())?.is_some())
 }
 
 pub(super) fn is_stale(
@@ -84,5 +84,8 @@ pub(super) fn is_stale(
         return Ok(false);
     }
     let key = keys::stale_owed(push, no.block());
-    Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.is_some_and(|set| set.contains(no.0)))
+    Ok(tables
+        .with_value(&key, |bytes| decode_set(&key, bytes))?
+        .transpose()?
+        .is_some_and(|set| set.contains(no.0)))
 }

@@ -50,7 +50,7 @@ pub struct ReleaseRecord {
 impl Tables {
     /// Returns a push and its status. For the id of a wave, the message and the expiry are that wave's.
     pub fn push(&self, push: PushId) -> Option<PushRecord> {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(push) = PushSets::open(view, push)? else { return Ok(None) };
             if erasure::is_hidden(view, erasure::unfinished(view, push.row.app)?, &push)? {
                 return Ok(None);
@@ -63,16 +63,16 @@ impl Tables {
     }
 
     pub fn is_urgent(&self, push: PushId) -> bool {
-        self.ask_push(push, |_, push| Ok(push.row.options.urgent)).unwrap_or(false)
+        self.query_push(push, |_, push| Ok(push.row.options.urgent)).unwrap_or(false)
     }
 
     /// Returns the app and the own id of a push, which may be named by the id of one of its waves.
-    pub fn whole_push(&self, push: PushId) -> Option<(AppId, PushId)> {
-        self.ask_push(push, |_, push| Ok((push.row.app, push.id)))
+    pub fn app_and_own_id(&self, push: PushId) -> Option<(AppId, PushId)> {
+        self.query_push(push, |_, push| Ok((push.row.app, push.id)))
     }
 
     pub fn counts(&self, push: PushId) -> Option<Counts> {
-        self.ask_push(push, |_, push| Ok(push.counts()))
+        self.query_push(push, |_, push| Ok(push.counts()))
     }
 
     /// Returns a push's terminals in `state`. For the id of a wave, returns only that wave's.
@@ -85,12 +85,12 @@ impl Tables {
     }
 
     pub fn reported_by(&self, push: PushId, no: TerminalNo) -> Vec<AppReceipt> {
-        self.ask_push(push, |view, push| push.reported_by(view, no)).unwrap_or_default()
+        self.query_push(push, |view, push| push.reported_by(view, no)).unwrap_or_default()
     }
 
     /// Returns the state of a terminal or share, or `None` if the push is unknown or its audience lacks the terminal.
     pub fn state_of(&self, push: PushId, no: TerminalNo) -> Option<State> {
-        self.ask_push(push, |view, push| push.state_of(view, no)).flatten()
+        self.query_push(push, |view, push| push.state_of(view, no)).flatten()
     }
 
     pub fn audience(&self, push: PushId) -> Option<TerminalSet> {
@@ -99,16 +99,16 @@ impl Tables {
 
     /// Returns a push's marked terminals. In a topic push, these are the ones whose subscriptions grant only QoS 0.
     pub fn marked(&self, push: PushId) -> TerminalSet {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.marked(view)?))).unwrap_or_default()
+        self.query_push(push, |view, push| Ok(TerminalSet::from(push.marked(view)?))).unwrap_or_default()
     }
 
     /// Returns whether the terminal is one of [`Self::marked`].
     pub fn is_marked(&self, push: PushId, no: TerminalNo) -> bool {
-        self.ask_push(push, |view, push| push.is_marked(view, no)).unwrap_or_default()
+        self.query_push(push, |view, push| push.is_marked(view, no)).unwrap_or_default()
     }
 
     pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
-        self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
+        self.query_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
     }
 
     /// Reads a set that spans all blocks of a push. Uses a snapshot, so that commits do not wait.
@@ -117,8 +117,9 @@ impl Tables {
         push: PushId,
         read: impl FnOnce(&Snapshot<'_>, &PushSets) -> Result<RoaringBitmap, StoreError>,
     ) -> Option<TerminalSet> {
-        let set = self
-            .ask_snapshot(|tables| PushSets::open(tables, push)?.map(|push| read(tables, &push)).transpose());
+        let set = self.query_snapshot(|tables| {
+            PushSets::open(tables, push)?.map(|push| read(tables, &push)).transpose()
+        });
         set.map(TerminalSet::from)
     }
 }

@@ -70,7 +70,8 @@ impl Search {
     /// Continues a queued search. Returns the cost, which is at least `limit` unless the search has finished.
     pub(crate) fn resume(&self, txn: &mut Txn<'_>, limit: u64) -> Result<u64, StoreError> {
         let key = keys::supersede_search(self.released_ms, self.newer, &self.from);
-        let terminals = txn.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+        let terminals =
+            txn.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
         txn.delete_timer(self.app()?, key);
         let push = PushSets::open(txn, self.newer)?;
         self.run(txn, push.as_ref(), &terminals, limit)

@@ -34,7 +34,7 @@ impl Tables {
     /// Returns the first push after `after` that `PushSets::take_back` has stopped for a terminal that is still
     /// pending.
     pub fn next_taken_back(&self, after: PushId) -> Option<PushId> {
-        self.ask(|view| {
+        self.query(|view| {
             let all = keys::all_taken_back();
             // Only a scan from the prefix remembers its first row, so that later scans skip tombstones.
             let from = if after.0 == 0 { all.clone() } else { keys::prefix_end(&keys::taken_back_of(after)) };
@@ -50,7 +50,7 @@ impl Tables {
     /// Returns the pending terminals for which `PushSets::take_back` has stopped a push, grouped by final state and
     /// wave.
     pub fn taken_back(&self, push: PushId) -> Vec<TakenBack> {
-        let parts = self.ask_push(push, |view, push| {
+        let parts = self.query_push(push, |view, push| {
             let mut parts = Vec::new();
             for state in taken_sets::STATES {
                 let taken = taken_sets::of(view, push.id, state)?;

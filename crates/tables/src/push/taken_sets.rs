@@ -13,7 +13,7 @@ pub(super) const STATES: [State; 2] = [State::Expired, State::Dropped(DropReason
 
 pub(super) fn of(tables: &impl Read, push: PushId, state: State) -> Result<RoaringBitmap, StoreError> {
     let key = keys::taken_back(push, state);
-    Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
+    Ok(tables.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
 }
 
 pub(super) fn all(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {

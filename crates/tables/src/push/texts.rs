@@ -26,11 +26,11 @@ pub(super) type ByText = BTreeMap<Option<u8>, RoaringBitmap>;
 
 impl Tables {
     pub fn languages_of(&self, push: PushId) -> Vec<String> {
-        self.ask_push(push, languages).unwrap_or_default()
+        self.query_push(push, languages).unwrap_or_default()
     }
 
     pub fn translations(&self, push: PushId) -> Vec<Translation> {
-        self.ask_push(push, |view, push| {
+        self.query_push(push, |view, push| {
             let mut texts = Vec::new();
             for index in (0..=u8::MAX).take(languages(view, push)?.len()) {
                 texts.extend(read::<Translation>(view, &keys::translation(push.id, index))?);
@@ -42,7 +42,7 @@ impl Tables {
 
     /// Splits the audience by the language of the text that each terminal got, or would get now. `None` is the default.
     pub fn by_language(&self, push: PushId) -> Vec<(Option<String>, TerminalSet)> {
-        let parts = self.ask_snapshot(|tables| {
+        let parts = self.query_snapshot(|tables| {
             PushSets::open(tables, push)?.map(|push| by_language(tables, &push)).transpose()
         });
         parts.into_iter().flatten().map(|(language, part)| (language, part.into())).collect()

@@ -18,7 +18,7 @@ use crate::{
 
 impl Tables {
     pub fn totals(&self, app: AppId, label: &PushLabel) -> Option<TotalsRow> {
-        self.ask(|view| of(view, app, label, view.head.at_ms))
+        self.query(|view| of(view, app, label, view.head.at_ms))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
 
 impl Tables {
     pub fn variants(&self, push: PushId) -> Vec<Variant> {
-        let all = self.ask_push(push, |view, push| {
+        let all = self.query_push(push, |view, push| {
             let mut index =
                 read::<LocalizedRow>(view, &keys::localized(push.id))?.map_or(0, |row| row.languages.len());
             let mut all = Vec::new();
@@ -42,7 +42,7 @@ impl Tables {
 
     /// Returns the name of a terminal's variant, once the push has assigned one.
     pub fn variant_of(&self, push: PushId, no: TerminalNo) -> Option<String> {
-        let groups = self.ask_push(push, |view, push| by_name(view, push, &RoaringBitmap::from([no.0])))?;
+        let groups = self.query_push(push, |view, push| by_name(view, push, &RoaringBitmap::from([no.0])))?;
         groups.into_iter().find(|(_, group)| !group.is_empty()).map(|(name, _)| name)
     }
 }
@@ -86,7 +86,8 @@ pub(super) fn among(
     let mut found = RoaringBitmap::new();
     for (block, part) in by_block(terminals) {
         let key = keys::in_block(keys::variant_members(push, variant), block);
-        found |= tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default() & part;
+        found |=
+            tables.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default() & part;
     }
     Ok(found)
 }

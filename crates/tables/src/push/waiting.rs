@@ -27,7 +27,7 @@ use crate::{
 impl Tables {
     /// Returns whether a push waits for a user who has no terminal.
     pub fn waits_for_device(&self, push: PushId) -> bool {
-        self.ask_push(push, |view, push| match awaited_user(view, push)? {
+        self.query_push(push, |view, push| match awaited_user(view, push)? {
             Some(user) => Ok(!has_device(view, push.row.app, &user)?),
             None => Ok(false),
         })

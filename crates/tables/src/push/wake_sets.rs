@@ -91,7 +91,7 @@ impl WakeSet {
         block: u16,
     ) -> Result<RoaringBitmap, StoreError> {
         let key = keys::in_block(self.prefix(push), block);
-        Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
+        Ok(tables.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
     }
 
     pub(crate) fn among(
@@ -180,7 +180,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usiz
     }
     let mut all = txn.keys(&keys::wake_sets(push), usize::MAX)?;
     all.extend([keys::wake_push(push), keys::wake_job(app, push)]);
-    all.extend(txn.show(&keys::wake_overrides(push), |_| keys::wake_overrides(push))?);
+    all.extend(txn.with_value(&keys::wake_overrides(push), |_| keys::wake_overrides(push))?);
     let count = all.len();
     all.into_iter().for_each(|key| txn.delete(key));
     Ok(count)

@@ -173,7 +173,7 @@ impl WaveWriter<'_> {
         slice: Slice,
         pending: RoaringBitmap,
     ) -> Result<(), StoreError> {
-        let shown = needs_best_effort_copy(sets) && slice.text().is_none();
+        let reaches_best_effort = needs_best_effort_copy(sets) && slice.text().is_none();
         let Some(release) = &mut sets.row.release else { return Ok(()) };
         release.released += pending.len();
         let released = release.released;
@@ -205,7 +205,7 @@ impl WaveWriter<'_> {
             message: Arc::new(message),
             pending: TerminalSet::from(pending),
             is_whole_audience: false,
-            shown,
+            reaches_best_effort,
             marked: TerminalSet::from(marked),
             collapses,
             will_of: None,
@@ -231,5 +231,5 @@ fn is_late(txn: &Txn<'_>, sets: &PushSets, wave: PushId) -> Result<bool, StoreEr
 
 /// Returns whether best-effort subscribers have yet to get their copy of the push.
 fn needs_best_effort_copy(sets: &PushSets) -> bool {
-    sets.row.shown && sets.row.release.is_some_and(|release| release.released == 0)
+    sets.row.reaches_best_effort && sets.row.release.is_some_and(|release| release.released == 0)
 }

@@ -138,7 +138,7 @@ pub(super) fn group(
 }
 
 fn is_localized(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {
-    Ok(tables.show(&keys::localized(push), |_| ())?.is_some())
+    Ok(tables.with_value(&keys::localized(push), |_| ())?.is_some())
 }
 
 pub(super) fn find(tables: &impl Read, id: PushId) -> Result<Option<WaveRow>, StoreError> {

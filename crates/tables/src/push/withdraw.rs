@@ -15,7 +15,7 @@ impl Tables {
     /// Returns pushes that are not withdrawn and whose time to live is over at `now_ms`. `app` must be one of
     /// [`Self::apps_due`], or `None` for all apps.
     pub fn expiries_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<PushId> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut due = Vec::new();
             if limit > 0 {
                 timers::scan(view, Queue::Expiry, app, now_ms.saturating_add(1), |key| {
@@ -34,7 +34,7 @@ impl Tables {
 
     /// Returns up to `limit` withdrawn pushes after `after` that still await a receipt for a delivery, in id order.
     pub fn unsettled_withdrawn(&self, after: PushId, limit: usize) -> Vec<PushId> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut pushes = Vec::new();
             if limit > 0 {
                 let end = keys::prefix_end(&keys::withdrawns());

@@ -21,7 +21,7 @@ const DAY_MS: u64 = 86_400_000;
 impl Tables {
     /// Returns an app's counts for each day from `first` on that has any. Days are numbered in UTC, from 1970.
     pub fn days(&self, app: AppId, first: u32) -> Vec<(u32, DayRow)> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut days = Vec::new();
             view.scan(&keys::day(app, first), keys::day(app, u32::MAX), &mut |key, bytes| {
                 let day = key.last_chunk().copied().map_or(0, u32::from_be_bytes);

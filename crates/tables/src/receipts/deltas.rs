@@ -45,7 +45,7 @@ const PURGE_LEN_MAX: u64 = 8 * 1024 * 1024;
 impl Tables {
     /// Returns whether any receipt stream has deltas from before `before_ms`, or more than `bytes_max` bytes.
     pub fn receipts_due(&self, before_ms: u64, bytes_max: u64) -> bool {
-        self.ask(|view| {
+        self.query(|view| {
             let mut due = false;
             view.scan_prefix(&keys::receipt_counts(), &mut |key, bytes| {
                 let count = ReceiptCount::decode(key, bytes)?;
@@ -58,7 +58,7 @@ impl Tables {
 
     /// Returns the number of rows in all receipt streams, and their size in bytes.
     pub fn receipts_kept(&self) -> (u64, u64) {
-        self.ask(|view| {
+        self.query(|view| {
             let mut kept = (0, 0);
             view.scan_prefix(&keys::receipt_counts(), &mut |key, bytes| {
                 let count = ReceiptCount::decode(key, bytes)?;

@@ -18,14 +18,14 @@ use crate::{
 impl Tables {
     /// Returns, for each button, how many terminals opened a push with it. `push` is the id of the push, not of a wave.
     pub fn clicks(&self, push: PushId) -> Vec<u64> {
-        let count = |button| self.ask(|view| WakeSet::Clicked(button).all(view, push)).len();
+        let count = |button| self.query(|view| WakeSet::Clicked(button).all(view, push)).len();
         (0..Click::BUTTONS_MAX).map(count).collect()
     }
 
     /// Returns the button with which a terminal first opened a push. `push` is the id of the push, not of a wave.
     pub fn clicked_by(&self, push: PushId, no: TerminalNo) -> Option<u8> {
         let has = |button: &u8| {
-            self.ask(|view| WakeSet::Clicked(*button).block(view, push, no.block())).contains(no.0)
+            self.query(|view| WakeSet::Clicked(*button).block(view, push, no.block())).contains(no.0)
         };
         (0..Click::BUTTONS_MAX).find(has)
     }

@@ -36,7 +36,7 @@ const PUSHES_PER_PAGE: usize = 1_024;
 impl Tables {
     /// Returns the cursor at the oldest stored row of an app's receipt stream.
     pub fn receipts_begin(&self, app: AppId) -> StreamCursor {
-        self.ask(|tables| begin(tables, app).map(Some)).unwrap_or_else(|| StreamCursor::deltas(app, 0, 0))
+        self.query(|tables| begin(tables, app).map(Some)).unwrap_or_else(|| StreamCursor::deltas(app, 0, 0))
     }
 
     /// Returns the cursor after the last applied entry.
@@ -48,7 +48,7 @@ impl Tables {
     /// push is sent first.
     pub fn receipts(&self, from: StreamCursor, limits: PageLimits) -> ReceiptPage {
         let partition = self.partition();
-        let page = self.ask_snapshot(|tables| page(tables, partition, from, limits).map(Some));
+        let page = self.query_snapshot(|tables| page(tables, partition, from, limits).map(Some));
         page.unwrap_or_else(|| ReceiptPage::empty(from))
     }
 }

@@ -42,7 +42,7 @@ impl Tables {
         // Read the index before taking the snapshot, so that the snapshot has every row below `end`. The next
         // call reads the later rows.
         let end = self.applied().index + 1;
-        self.answered(self.scan_all(|tables| {
+        self.or_record_failure(self.scan_all(|tables| {
             PushSets::open(tables, push)?.map(|sets| read_page(tables, &sets, from, end)).transpose()
         }))
     }

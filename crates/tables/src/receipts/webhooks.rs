@@ -39,7 +39,7 @@ pub struct WebhookRecord {
     /// Whether the receiver has responded that it is permanently gone.
     pub is_gone: bool,
     /// The cursor before which the receiver has accepted everything.
-    pub place: StreamCursor,
+    pub cursor: StreamCursor,
     /// The replaced secrets with which posts are also signed, newest first. Some may have expired.
     pub old_secrets: Vec<OldSecret>,
     /// The items that were skipped, for example because the receiver refused them as too large.
@@ -48,17 +48,17 @@ pub struct WebhookRecord {
 
 impl Tables {
     pub fn webhook(&self, app: AppId, feed: Feed) -> Option<WebhookRecord> {
-        self.ask(|view| {
+        self.query(|view| {
             let row = read::<WebhookRow>(view, &keys::webhook(app, feed))?;
-            let place = read::<StreamCursor>(view, &keys::webhook_place(app, feed))?;
+            let cursor = read::<StreamCursor>(view, &keys::webhook_place(app, feed))?;
             let old = read::<OldSecrets>(view, &keys::webhook_old_secrets(app, feed))?.unwrap_or_default();
             let skipped = read(view, &keys::webhook_skipped(app, feed))?.unwrap_or_default();
-            Ok(row.zip(place).map(|(row, place)| WebhookRecord {
+            Ok(row.zip(cursor).map(|(row, cursor)| WebhookRecord {
                 webhook: row.webhook,
                 generation: row.generation,
                 set_at_ms: row.set_at_ms,
                 is_gone: row.is_gone,
-                place,
+                cursor,
                 old_secrets: old.secrets,
                 skipped,
             }))
@@ -76,7 +76,7 @@ impl Tables {
     }
 
     fn list_webhooks(&self, feed: Feed, is_gone: bool) -> Vec<(AppId, u64)> {
-        self.ask(|view| {
+        self.query(|view| {
             let mut webhooks = Vec::new();
             view.scan_prefix(&keys::webhooks(feed), &mut |key, bytes| {
                 let row = WebhookRow::decode(key, bytes)?;

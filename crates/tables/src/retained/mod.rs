@@ -43,11 +43,11 @@ pub(crate) enum Live {
 impl Tables {
     /// Returns the retained message with this id, if it is still its topic's current one or a session has to resend it.
     pub fn retained_by_id(&self, id: PushId) -> Option<RetainedMessage> {
-        self.ask(|view| by_id(view, id))
+        self.query(|view| by_id(view, id))
     }
 
     pub fn retained_len(&self, app: AppId) -> u64 {
-        self.ask(|view| Ok(quotas::retained_count(view, app)?.messages))
+        self.query(|view| Ok(quotas::retained_count(view, app)?.messages))
     }
 }
 

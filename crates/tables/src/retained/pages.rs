@@ -45,13 +45,13 @@ impl Tables {
         after: Option<&str>,
         now_ms: u64,
     ) -> RetainedPage {
-        self.ask(|view| page(view, app, filter, upto, after, now_ms))
+        self.query(|view| page(view, app, filter, upto, after, now_ms))
     }
 
     /// Returns the page that an edge requests, and the last push id of the tables from which it was read.
     pub fn retained_at(&self, ask: &RetainedAsk, now_ms: u64) -> (RetainedPage, PushId) {
         let RetainedAsk { app, filter, upto, after } = ask;
-        self.ask(|view| {
+        self.query(|view| {
             Ok((page(view, *app, filter, *upto, after.as_deref(), now_ms)?, view.applied().last_push))
         })
     }

@@ -75,7 +75,7 @@ pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreErro
 }
 
 /// Ends sessions whose connections may still be open, without publishing their wills.
-pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
+pub(crate) fn end_discarding_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     end_without_wills(txn, nos, Ended::forced()).map(drop)
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -
     if !txn.read::<SessionRow>(&keys::session(no))?.is_some_and(|row| row.session == id && is_remnant(&row)) {
         return Ok(true);
     }
-    end_in_silence(txn, &[no])?;
+    end_discarding_wills(txn, &[no])?;
     txn.budget.charge(ROWS_PER_SESSION);
     Ok(txn.get(&keys::session(no))?.is_none())
 }

@@ -47,7 +47,7 @@ impl Tables {
     /// Returns the deliveries that a session resumes, in the order of [`crate::Applied::Session`]. While the session is
     /// connected, its QoS 1 deliveries are those that it took over from the previous connection.
     pub fn outbound(&self, no: TerminalNo) -> Vec<Outbound> {
-        self.ask(|view| outbound(view, no))
+        self.query(|view| outbound(view, no))
     }
 }
 
@@ -141,7 +141,7 @@ fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, Sto
     let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
     let state = sets.state_of(txn, target)?;
     if state == Some(State::Pending) && deferred::is_cut_off(txn, &txn.agreed, target)? {
-        return Ok(sign_outs::without_taken(txn, &sets, [target.0].into())?.is_empty());
+        return Ok(sign_outs::without_signed_out(txn, &sets, [target.0].into())?.is_empty());
     }
     Ok(state == Some(State::Sent) || state == Some(State::Delivered) && txn.agreed.has_wakes)
 }
@@ -259,7 +259,7 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
 /// not resent. This applies to the pushes in `taken`, which a logout has removed or which reached the
 /// terminal another way. From level 9, it also applies to every push that is no longer pending for the
 /// terminal, because a logout does not list those.
-pub(crate) fn end_taken(
+pub(crate) fn end_settled(
     txn: &mut Txn<'_>,
     no: TerminalNo,
     taken: &[(PushId, bool)],
@@ -483,7 +483,7 @@ pub(crate) fn pubrels(
             continue;
         }
         for key in of_one.iter().map(|exchange| keys::inbound(exchange.no, exchange.packet_id)) {
-            if txn.show(&key, |_| ())?.is_some() {
+            if txn.with_value(&key, |_| ())?.is_some() {
                 txn.delete(key);
             }
         }

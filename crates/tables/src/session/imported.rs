@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Returns the number of a terminal, if it has a session.
-pub(crate) fn holder(
+pub(crate) fn session_number(
     txn: &Txn<'_>,
     app: AppId,
     terminal: &TerminalId,

@@ -88,13 +88,13 @@ impl From<SessionRow> for SessionRecord {
 
 impl Tables {
     pub fn session(&self, no: TerminalNo) -> Option<SessionRecord> {
-        self.ask(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
+        self.query(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
     }
 
     /// If a connection before `next` has a will and its end is not logged yet, returns that connection's
     /// edge. The caller must wait for that end, because only the end decides whether the will is published.
     pub fn will_held_at(&self, no: TerminalNo, next: &Holder) -> Option<NodeId> {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(row) = read::<SessionRow>(view, &keys::session(no))? else { return Ok(None) };
             Ok(holds_earlier_will(view, &row, next)?.then_some(row.edge))
         })
@@ -109,7 +109,7 @@ impl Tables {
         incarnation: Incarnation,
     ) -> TerminalSet {
         let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return TerminalSet::new() };
-        self.ask(|view| {
+        self.query(|view| {
             let mut rows = view.db.steps(&keys::session(*first), keys::after(keys::session(*last)))?;
             // Check the index of sessions by edge first, because one edge's entries are adjacent there and
             // its session rows are not. The index has no incarnations, so it cannot be used while deferred
@@ -161,13 +161,13 @@ pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSess
     }
     let no = numbers::find(txn, holder.app, &holder.terminal)?;
     let row = no.map(|no| txn.read::<SessionRow>(&keys::session(no))).transpose()?.flatten();
-    let same_life =
+    let same_incarnation =
         row.as_ref().filter(|row| (row.edge, row.incarnation) == (holder.edge, holder.incarnation));
-    let is_older = same_life.is_some_and(|row| row.bind_no > holder.bind_no);
-    if is_older || edges::is_over(txn, holder.edge, holder.incarnation)? {
+    let is_older = same_incarnation.is_some_and(|row| row.bind_no > holder.bind_no);
+    if is_older || edges::is_dead(txn, holder.edge, holder.incarnation)? {
         return Ok(Err(Refusal::Stale));
     }
-    let is_own = same_life.is_some_and(|row| row.bind_no == holder.bind_no);
+    let is_own = same_incarnation.is_some_and(|row| row.bind_no == holder.bind_no);
     Ok(Ok(ExistingSession { no, row, is_own }))
 }
 
@@ -175,7 +175,7 @@ pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSess
 fn holds_earlier_will(tables: &impl Read, row: &SessionRow, next: &Holder) -> Result<bool, StoreError> {
     let is_earlier =
         (row.edge, row.incarnation) != (next.edge, next.incarnation) || row.bind_no < next.bind_no;
-    Ok(row.will == WillState::Held && is_earlier && !edges::is_over(tables, row.edge, row.incarnation)?)
+    Ok(row.will == WillState::Held && is_earlier && !edges::is_dead(tables, row.edge, row.incarnation)?)
 }
 
 /// Returns the session of `no` if the connection `bind_no` of `origin` holds it, or held it last.

@@ -19,7 +19,7 @@ use crate::{
 impl Tables {
     /// Returns, by filter, the retained messages that a terminal's session has not been sent yet.
     pub fn retained_left(&self, no: TerminalNo) -> Vec<RetainedRest> {
-        self.ask(|view| Ok(read(view, &keys::retained_left(no))?.unwrap_or_default()))
+        self.query(|view| Ok(read(view, &keys::retained_left(no))?.unwrap_or_default()))
     }
 }
 

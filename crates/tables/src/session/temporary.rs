@@ -41,7 +41,7 @@ pub(crate) fn end(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<Ende
         let rules = txn.read(&keys::will_rules(no))?;
         ended.will = txn.read(&keys::will(no))?.map(|will| (holder, will, rules));
     }
-    ending::end_in_silence(txn, &[no])?;
+    ending::end_discarding_wills(txn, &[no])?;
     Ok(ended)
 }
 
@@ -57,7 +57,7 @@ impl Ended {
         }
         // If the edge is dead, end the new session now. The deferred work that ends the edge's sessions knows only the
         // old number.
-        if crate::cluster::edges::is_over(txn, holder.edge, holder.incarnation)? {
+        if crate::cluster::edges::is_dead(txn, holder.edge, holder.incarnation)? {
             ending::end(txn, &[no])?;
         }
         Ok(())

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     Applied, Queue, app,
-    audience::{self, About},
+    audience::{self, ResolveContext},
     backlog::{ROWS_PER_STEP_MAX, rows_of_push},
     cluster::publish_ttl,
     push::accept,
@@ -184,7 +184,7 @@ pub(super) fn publish(
         if app::find(txn, message.app)?.is_none() {
             continue;
         }
-        let audience = audience::subscribers(txn, &About::message(&message, txn.true_ms()))?;
+        let audience = audience::subscribers(txn, &ResolveContext::message(&message, txn.true_ms()))?;
         rows += rows_of_push(audience.len());
         txn.budget.charge(ROWS_PER_WILL + audience.len().min(64) as usize + audience.len() as usize / 2_048);
         if message.retain

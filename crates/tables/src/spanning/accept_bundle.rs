@@ -20,7 +20,7 @@ use super::accept_push;
 use crate::{
     Applied, Effect, Refusal,
     app::{self, quotas, rules, when_full},
-    audience::{self, About},
+    audience::{self, ResolveContext},
     effect::DIRECT_TARGETS_MAX,
     push::{
         accept::{self, Call, Content},
@@ -210,8 +210,15 @@ impl Accepting<'_> {
             return Ok(Applied::Refused(refusal));
         }
         let MessageRef { kind, topic, publisher, .. } = message;
-        let about =
-            About { app: app.id, kind, topic, publisher, online: None, now_ms: txn.true_ms(), own: None };
+        let about = ResolveContext {
+            app: app.id,
+            kind,
+            topic,
+            publisher,
+            online: None,
+            now_ms: txn.true_ms(),
+            own: None,
+        };
         let audience = match audience::resolve_cached(txn, &push.audience, &about, cached)? {
             Ok(audience) => audience,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
@@ -237,11 +244,11 @@ impl Accepting<'_> {
             && len <= direct_targets_max(kind)
             && txn.has(Feature::Bundles)
             && (kind == PushKind::Topic
-                || !opt_out::stops_any(txn, content.app, has_opt_outs, category, &audience.any)?);
+                || !opt_out::stops_any(txn, content.app, has_opt_outs, category, &audience.terminals)?);
         let id = if may_be_direct
             && let Some(head) = direct::insert(txn, content, &audience, push, sender, category)?
         {
-            self.add_direct(index, head, &audience.any, &audience.marked, audience.shown);
+            self.add_direct(index, head, &audience.terminals, &audience.marked, audience.reaches_best_effort);
             head.id()
         } else {
             let filter = AudienceFilterRow {
@@ -258,7 +265,7 @@ impl Accepting<'_> {
                 && (1..=direct_targets_max(kind)).contains(&new.pending.len())
                 && (new.is_whole_audience || kind == PushKind::Identity)
             {
-                self.add_direct(index, new.head, &new.pending, &new.marked, new.shown);
+                self.add_direct(index, new.head, &new.pending, &new.marked, new.reaches_best_effort);
             } else {
                 self.hint_direct(txn);
                 new.hint(txn, encoded.decode());

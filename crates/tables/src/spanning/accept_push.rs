@@ -15,7 +15,7 @@ use cluster_proto::{
 use crate::{
     Applied, Effect, Refusal, Tables,
     app::{self, quotas, rules, when_full},
-    audience::{self, About},
+    audience::{self, ResolveContext},
     events::stream,
     fallback::names,
     push::{
@@ -35,11 +35,11 @@ use crate::{
 
 impl Tables {
     pub fn knows_key(&self, app: AppId, key: &str) -> bool {
-        self.ask(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
+        self.query(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
     }
 
     pub fn has_templates(&self) -> bool {
-        self.ask(|view| Ok(view.get(&keys::has_templates())?.is_some()))
+        self.query(|view| Ok(view.get(&keys::has_templates())?.is_some()))
     }
 }
 
@@ -204,7 +204,8 @@ fn accept_as(
     let provenance = provenance::of_call(&call, &audience, ttl_ms);
     // The audience decides the kind of the push, whatever kind the proposer has put in the message.
     message.kind = audience.kind();
-    let about = About { online: online.as_ref(), ..About::message(&message, txn.true_ms()) };
+    let about =
+        ResolveContext { online: online.as_ref(), ..ResolveContext::message(&message, txn.true_ms()) };
     let audience = match audience::resolve_or_confirm(txn, &audience, &about, call.resolved)? {
         Ok(audience) => audience,
         Err(refusal) => return Ok(Applied::Refused(refusal)),

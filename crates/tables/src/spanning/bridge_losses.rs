@@ -17,7 +17,7 @@ use crate::{
 impl Tables {
     /// Returns the record of the bridge with this terminal id, which includes its counts of lost messages.
     pub fn bridge_record(&self, terminal: &TerminalId) -> BridgeRecord {
-        self.ask(|view| read::<BridgeRecord>(view, &keys::bridge_record(terminal))).unwrap_or_default()
+        self.query(|view| read::<BridgeRecord>(view, &keys::bridge_record(terminal))).unwrap_or_default()
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
 impl Tables {
     /// Returns the bridges, without those of deleted apps, or `None` if the cluster has never had a bridge.
     pub fn bridges(&self) -> Option<Vec<Bridge>> {
-        let Bridges(all) = self.ask(|view| read(view, &keys::bridges()))?;
+        let Bridges(all) = self.query(|view| read(view, &keys::bridges()))?;
         Some(all.into_iter().filter(|bridge| self.has_app(bridge.app)).collect())
     }
 
@@ -90,7 +90,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreEr
     let Some(bridge) = all.extract_if(.., |bridge| bridge.name == name).next() else {
         return Ok(Applied::Refused(Refusal::UnknownBridge(name)));
     };
-    if let Some(no) = imported::holder(txn, bridge.app, &bridge.terminal)? {
+    if let Some(no) = imported::session_number(txn, bridge.app, &bridge.terminal)? {
         ending::end_at_once(txn, no, false)?;
     }
     forget_record(txn, &bridge);

@@ -25,7 +25,7 @@ pub(crate) const TERMINALS_MAX: usize = 64;
 
 impl Tables {
     pub fn devices_of(&self, app: AppId, alias: &str) -> TerminalSet {
-        self.ask(|view| Ok(aliased(view, app, &[alias.to_owned()])?.into_values().union())).into()
+        self.query(|view| Ok(aliased(view, app, &[alias.to_owned()])?.into_values().union())).into()
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
 
 impl Tables {
     pub fn retains(&self, app: AppId, topic: &str) -> bool {
-        self.ask(|view| Ok(view.get(&keys::retained(app, topic))?.is_some()))
+        self.query(|view| Ok(view.get(&keys::retained(app, topic))?.is_some()))
     }
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn import(
     let mut new = Vec::new();
     for (id, _) in &all {
         // Skip a client that has a session here. Registering would end a session under a temporary number.
-        if imported::holder(txn, app, id)?.is_none() {
+        if imported::session_number(txn, app, id)?.is_none() {
             new.push(NewTerminal { id: id.clone(), tags: None, alias: None });
         }
     }

@@ -22,7 +22,7 @@ pub(crate) fn apply(
     pushes: &[(PushId, bool)],
 ) -> Result<Applied, StoreError> {
     let taken = log_out::take(txn, no, pushes)?;
-    exchanges::end_taken(txn, no, pushes)?;
+    exchanges::end_settled(txn, no, pushes)?;
     Ok(taken)
 }
 
@@ -47,5 +47,5 @@ pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<
         taken.extend((!push.is_pending(txn, no)?).then_some((id, true)));
         push.close(txn)?;
     }
-    exchanges::end_taken(txn, no, &taken)
+    exchanges::end_settled(txn, no, &taken)
 }

@@ -6,7 +6,7 @@ pub(super) mod admit;
 pub(super) mod bridge_losses;
 pub(super) mod bridges;
 pub(super) mod bundle_parts;
-pub(super) mod edge_lives;
+pub(super) mod edge_incarnations;
 pub(super) mod erase;
 pub(super) mod import;
 pub(super) mod import_devices;

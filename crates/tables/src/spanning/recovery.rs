@@ -217,7 +217,7 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
 }
 
 /// Treats all edges as lost, and returns those that were linked. Deletes their rows, so that
-/// `edge_lives::started` makes each edge begin a new incarnation when it connects.
+/// `edge_incarnations::started` makes each edge begin a new incarnation when it connects.
 fn end_edges(txn: &mut Txn<'_>) -> Result<Vec<NodeId>, StoreError> {
     // Finish deferred work first, because it may name an edge whose id the successor uses again.
     steps::run(txn)?;

@@ -79,7 +79,7 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
         is_last &= registered.split_off(cleared).is_empty();
     }
     registry::remove(txn, app, &registered)?;
-    ending::end_in_silence(txn, &temporary)?;
+    ending::end_discarding_wills(txn, &temporary)?;
     // Remove the id of each unregistered client. Its temporary number is freed later, in `Removal::Numbers`.
     // A client whose session is only partly removed is retried in the next step.
     for (id, no) in ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered()) {

@@ -25,13 +25,13 @@ pub(super) fn end_deliveries(
     // The pushes come first, because a session records which of them were handed out.
     if txn.has(Feature::DeferredWork) {
         let taken = cut_off_pushes(txn, app, nos, everything)?;
-        ending::end_in_silence(txn, nos)?;
+        ending::end_discarding_wills(txn, nos)?;
         return Ok(taken);
     }
     let mut taken = 0;
     for no in nos {
         taken += log_out::take_pending(txn, *no, everything)?;
-        ending::end_in_silence(txn, &[*no])?;
+        ending::end_discarding_wills(txn, &[*no])?;
     }
     Ok(taken)
 }

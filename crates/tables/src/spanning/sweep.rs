@@ -41,7 +41,7 @@ const PAGE_LEN: usize = 256;
 impl Tables {
     /// Returns the app whose sweep has been due the longest at `now_ms`, and since when.
     pub fn sweep_due(&self, now_ms: u64) -> Option<(u64, AppId)> {
-        self.ask(|view| {
+        self.query(|view| {
             let all = if view.agreed.erasing_apps > 0 {
                 view.keys(&keys::erasing_apps(), usize::MAX)?
             } else {
@@ -59,7 +59,7 @@ impl Tables {
 
     /// Returns whether the app has erased a user whom the sweep has yet to remove from all rows.
     pub fn is_erasing(&self, app: AppId) -> bool {
-        self.ask(|view| Erased::of(view, app)).is_some()
+        self.query(|view| Erased::of(view, app)).is_some()
     }
 }
 

@@ -113,7 +113,7 @@ pub(super) fn clear_at_once(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(),
     let set: RoaringBitmap = nos.iter().map(|no| no.0).collect();
     // Settle first, because ending the sessions would drop the pending pushes with another reason.
     abandon::all(txn, &set, State::Dropped(DropReason::TerminalDeleted))?;
-    ending::end_in_silence(txn, nos)
+    ending::end_discarding_wills(txn, nos)
 }
 
 pub(crate) fn revoke(

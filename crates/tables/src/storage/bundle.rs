@@ -97,7 +97,7 @@ impl<'a> NewSlot<'a> {
             offset: 0,
             targets_end: 0,
             kind: push.kind,
-            shown: push.shown,
+            reaches_best_effort: push.reaches_best_effort,
             urgent: push.options.urgent,
             has_personal: false,
             has_category: false,
@@ -230,7 +230,7 @@ impl Bundle {
         Some(PushRow {
             app: self.row.app,
             kind: slot.kind,
-            shown: slot.shown,
+            reaches_best_effort: slot.reaches_best_effort,
             size: slot.size,
             accepted_at_ms: self.row.accepted_at_ms,
             expires_at_ms: self.expires_at_ms(slot),

@@ -10,7 +10,7 @@ fn row(nos: Range<u32>) -> PushRow {
     PushRow {
         app: AppId(1),
         kind: PushKind::Topic,
-        shown: true,
+        reaches_best_effort: true,
         size: 300,
         accepted_at_ms: 10,
         expires_at_ms: 100 + u64::from(nos.start),

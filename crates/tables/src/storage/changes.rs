@@ -249,7 +249,7 @@ impl Change {
 
     /// Calls `look` with the value that a reader sees, or returns `None` if the row is deleted. For a union, that value
     /// has only the added terminals, so the sets of broad pushes must be read with `Read::block` instead.
-    pub(super) fn show<T>(&self, look: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    pub(super) fn with_value<T>(&self, look: impl FnOnce(&[u8]) -> T) -> Option<T> {
         match self {
             Self::Put(value) => Some(look(value)),
             Self::Delete => None,

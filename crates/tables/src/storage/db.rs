@@ -522,7 +522,7 @@ pub(crate) trait Read {
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// Calls `look` with the value of a key, without copying a value that is in memory.
-    fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+    fn with_value<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
         Ok(self.get(key)?.map(|bytes| look(&bytes)))
     }
 
@@ -604,5 +604,5 @@ pub(super) fn visit_rows(mut rows: DBRawIterator<'_>, visit: Visit<'_>) -> Resul
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, StoreError>;
 
 pub(crate) fn read<T: Stored>(tables: &impl Read, key: &Key) -> Result<Option<T>, StoreError> {
-    tables.show(key, |bytes| T::decode(key, bytes))?.transpose()
+    tables.with_value(key, |bytes| T::decode(key, bytes))?.transpose()
 }

@@ -100,18 +100,18 @@ impl Tables {
     }
 
     /// Runs a query at one position. It holds the view's lock, so commits wait for it.
-    pub(crate) fn ask<T: Default>(&self, question: impl FnOnce(&View) -> Result<T, StoreError>) -> T {
+    pub(crate) fn query<T: Default>(&self, question: impl FnOnce(&View) -> Result<T, StoreError>) -> T {
         let answer = question(&self.view());
-        self.answered(answer)
+        self.or_record_failure(answer)
     }
 
-    /// Like [`Self::ask`], for a query whose cost grows with the data. It reads a snapshot, so commits do not wait for
-    /// it, and it does not use the view's caches.
-    pub(crate) fn ask_snapshot<T: Default>(
+    /// Like [`Self::query`], for a query whose cost grows with the data. It reads a snapshot, so commits do not wait
+    /// for it, and it does not use the view's caches.
+    pub(crate) fn query_snapshot<T: Default>(
         &self,
         question: impl FnOnce(&Snapshot<'_>) -> Result<T, StoreError>,
     ) -> T {
-        self.answered(self.scan_all(|snapshot| question(snapshot)))
+        self.or_record_failure(self.scan_all(|snapshot| question(snapshot)))
     }
 
     /// Runs a long read on a snapshot of the database.
@@ -124,7 +124,7 @@ impl Tables {
         scan(&mut snapshot)
     }
 
-    pub(crate) fn answered<T: Default>(&self, answer: Result<T, StoreError>) -> T {
+    pub(crate) fn or_record_failure<T: Default>(&self, answer: Result<T, StoreError>) -> T {
         answer.unwrap_or_else(|error| {
             tracing::error!(
                 target: "raft_store::tables::storage::handle",

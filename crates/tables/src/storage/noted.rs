@@ -9,7 +9,7 @@ use super::full_backlogs::Found;
 
 /// The accepted pushes and state changes of the current log entry, and the counts for metrics.
 #[derive(Debug, Default)]
-pub(crate) struct Noted {
+pub(crate) struct ReceiptChanges {
     entry: Vec<(About, Note)>,
     /// The transaction's counts for metrics and reports. An entry's states are added when the entry ends.
     pub(super) tally: Tally,
@@ -28,7 +28,7 @@ pub(super) struct Tally {
 /// The number of accepted pushes, and of terminals that reached each state, by app and receipt kind.
 pub(super) type StateCounts = BTreeMap<(AppId, u8), u64>;
 
-impl Noted {
+impl ReceiptChanges {
     pub(crate) fn full_backlogs(&mut self) -> &mut Found {
         &mut self.tally.full_backlogs
     }

@@ -46,7 +46,7 @@ use super::{
     error::StoreError,
     keys::{self, Family, Key},
     meter,
-    noted::{Noted, Tally},
+    noted::{ReceiptChanges, Tally},
     value::{self, Stored, Value},
     young::{Young, YoungChanges},
 };
@@ -81,7 +81,7 @@ pub(crate) struct Txn<'a> {
     pub(crate) share_changes: Vec<ShareChange>,
     work: &'a mut Workspace,
     /// The changes of delivery state in the current entry, for the receipt streams.
-    pub(crate) noted: Noted,
+    pub(crate) noted: ReceiptChanges,
     /// The terminals whose previous users are signed out when the current command ends.
     pub(crate) users_left: Vec<(AppId, TerminalNo)>,
     /// The pushes in flight to terminals whose user changes or whose session ends, as the current command lists them.
@@ -159,7 +159,7 @@ impl<'a> Txn<'a> {
             budget: Budget::UNLIMITED,
             share_changes: Vec::new(),
             work,
-            noted: Noted::default(),
+            noted: ReceiptChanges::default(),
             users_left: Vec::new(),
             handed: None,
             resolved: None,
@@ -287,7 +287,7 @@ impl<'a> Txn<'a> {
     /// when the entry ends, and its row is deleted if it is empty then.
     pub(crate) fn set_mut(&mut self, key: Key) -> Result<&mut RoaringBitmap, StoreError> {
         if !matches!(self.work.changes.get(&key), Some(Change::Set(_))) {
-            let set = self.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?;
+            let set = self.with_value(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?;
             *self.work.changes.touch(key.clone(), false) = Change::Set(set.unwrap_or_default());
         }
         match self.work.changes.touch(key.clone(), false) {
@@ -298,15 +298,15 @@ impl<'a> Txn<'a> {
 
     /// Like [`Self::set_mut`], but returns `None` and writes nothing if the row does not exist.
     pub(crate) fn existing_set_mut(&mut self, key: Key) -> Result<Option<&mut RoaringBitmap>, StoreError> {
-        let exists =
-            matches!(self.work.changes.get(&key), Some(Change::Set(_))) || self.show(&key, |_| ())?.is_some();
+        let exists = matches!(self.work.changes.get(&key), Some(Change::Set(_)))
+            || self.with_value(&key, |_| ())?.is_some();
         exists.then(|| self.set_mut(key)).transpose()
     }
 
     /// Like [`Self::set_mut`], for a filter's subscribers in one block.
     pub(crate) fn filter_mut(&mut self, key: Key) -> Result<&mut FilterChunk, StoreError> {
         if !matches!(self.work.changes.get(&key), Some(Change::Filter(_))) {
-            let chunk = self.show(&key, |bytes| value::decode_filter(&key, bytes))?.transpose()?;
+            let chunk = self.with_value(&key, |bytes| value::decode_filter(&key, bytes))?.transpose()?;
             *self.work.changes.touch(key.clone(), false) =
                 Change::Filter(Box::new(chunk.unwrap_or_default()));
         }
@@ -501,17 +501,17 @@ fn room_for((key, change): &(&Key, &Change)) -> usize {
 
 impl Read for Txn<'_> {
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
-        self.show(key, <[u8]>::to_vec)
+        self.with_value(key, <[u8]>::to_vec)
     }
 
-    fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+    fn with_value<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
         let mut len = 0;
         let look = |bytes: &[u8]| {
             len = bytes.len();
             look(bytes)
         };
         let shown = match self.work.changes.get(key) {
-            Some(change) => Ok(change.show(look)),
+            Some(change) => Ok(change.with_value(look)),
             None => self.show_stored(key, look),
         };
         meter::count(len);
@@ -534,7 +534,7 @@ impl Read for Txn<'_> {
             let change = changed.next_if(|(key, _)| stored.key().is_none_or(|other| key[..] <= *other));
             let (go_on, is_stored) = match (change, stored.item()) {
                 (Some((key, change)), row) => {
-                    let go_on = change.show(|bytes| visit(key, bytes)).unwrap_or(Ok(true))?;
+                    let go_on = change.with_value(|bytes| visit(key, bytes)).unwrap_or(Ok(true))?;
                     (go_on, row.is_some_and(|(other, _)| key[..] == *other))
                 }
                 (None, Some((key, value))) => (visit(key, value)?, true),

@@ -292,7 +292,7 @@ mod tests {
         let push = PushRow {
             app: AppId(1),
             kind: PushKind::Topic,
-            shown: true,
+            reaches_best_effort: true,
             size: 300,
             accepted_at_ms: 1,
             expires_at_ms: 300,

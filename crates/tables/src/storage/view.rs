@@ -70,7 +70,7 @@ impl Read for View {
         self.db.get(key).inspect(|value| meter::count(value.as_ref().map_or(0, Vec::len)))
     }
 
-    fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+    fn with_value<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
         let value = self.db.get_pinned(key)?;
         meter::count(value.as_ref().map_or(0, |bytes| bytes.len()));
         Ok(value.map(|bytes| look(&bytes)))

@@ -19,12 +19,12 @@ use super::{
 impl Tables {
     /// Returns a session's subscriptions, sorted by filter.
     pub fn subscriptions(&self, no: TerminalNo) -> Vec<Subscription> {
-        self.ask(|view| list(view, no, None, usize::MAX))
+        self.query(|view| list(view, no, None, usize::MAX))
     }
 
     /// Returns up to `limit` of a session's subscriptions whose filters follow `after`.
     pub fn subscriptions_after(&self, no: TerminalNo, after: &str, limit: usize) -> Vec<Subscription> {
-        self.ask(|view| list(view, no, Some(after), limit))
+        self.query(|view| list(view, no, Some(after), limit))
     }
 }
 

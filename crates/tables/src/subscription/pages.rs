@@ -64,7 +64,7 @@ impl Tables {
         from: &SubscriberCursor,
         limit: usize,
     ) -> SubscriberPage {
-        self.ask(|view| {
+        self.query(|view| {
             let page = SubscriberPage::default();
             let mut pager = Pager { view, wanted, from, limit, page, visited: 0, len: 0 };
             let start = keys::filter(app, &from.filter, TerminalNo(from.no).block());

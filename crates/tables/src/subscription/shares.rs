@@ -56,12 +56,12 @@ impl Tables {
 
     /// Returns the members of a share with their granted QoS, sorted by number.
     pub fn share_members(&self, share: TerminalNo) -> Vec<(TerminalNo, Qos)> {
-        self.ask(|view| members(view, share))
+        self.query(|view| members(view, share))
     }
 
     /// Returns the shares of which a session is a member.
     pub fn shares_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
-        self.ask(|view| {
+        self.query(|view| {
             if view.shares.is_empty() {
                 return Ok(Vec::new());
             }
@@ -75,7 +75,7 @@ impl Tables {
     /// Returns the shares of which a session is a member, each with the session's granted QoS.
     pub fn memberships(&self, member: TerminalNo) -> Vec<(TerminalNo, Qos)> {
         let granted = |share: &TerminalNo| {
-            let granted = self.ask(|view| read::<Qos>(view, &keys::share_member(*share, member)))?;
+            let granted = self.query(|view| read::<Qos>(view, &keys::share_member(*share, member)))?;
             Some((*share, granted))
         };
         self.shares_of(member).iter().filter_map(granted).collect()

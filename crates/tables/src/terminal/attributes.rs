@@ -33,7 +33,7 @@ impl Tables {
         limit: usize,
     ) -> Vec<String> {
         let all = key.map_or_else(|| keys::tags_of(app), |key| keys::tag_values(app, key));
-        self.answered(self.scan_all(|tables| names(tables, &all, beginning, after, limit)))
+        self.or_record_failure(self.scan_all(|tables| names(tables, &all, beginning, after, limit)))
     }
 }
 

@@ -29,17 +29,17 @@ type Categories = BTreeSet<String>;
 impl Tables {
     /// Returns the category of a push. `push` must be its own id, not that of one of its waves.
     pub fn category(&self, push: PushId) -> Option<String> {
-        self.ask(|view| if view.agreed.has_categories { of_push(view, push) } else { Ok(None) })
+        self.query(|view| if view.agreed.has_categories { of_push(view, push) } else { Ok(None) })
     }
 
     /// Returns the categories that a terminal or its alias has opted out of.
     pub fn opted_out_categories(&self, app: AppId, no: TerminalNo) -> BTreeSet<String> {
-        self.ask(|view| load(view, &keys::categories_of_terminal(app, no)))
+        self.query(|view| load(view, &keys::categories_of_terminal(app, no)))
     }
 
     /// Returns the app's categories that have opt-outs, each with the length of its list.
     pub fn opt_out_categories(&self, app: AppId) -> Vec<(String, u64)> {
-        self.ask(|view| {
+        self.query(|view| {
             let prefix = keys::category_list_len(app, "");
             let mut all = Vec::new();
             view.scan_prefix(&prefix, &mut |key, bytes| {
@@ -94,12 +94,12 @@ pub(crate) fn of_alias(tables: &impl Read, app: AppId, alias: &str) -> Result<Ca
 
 /// Returns whether any category of an app has opt-outs.
 pub(super) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
-    Ok(tables.show(&keys::categories(app), |_| ())?.is_some())
+    Ok(tables.with_value(&keys::categories(app), |_| ())?.is_some())
 }
 
 /// Returns whether a terminal has opted out of any category.
 pub(super) fn has_any(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<bool, StoreError> {
-    Ok(tables.show(&keys::categories_of_terminal(app, no), |_| ())?.is_some())
+    Ok(tables.with_value(&keys::categories_of_terminal(app, no), |_| ())?.is_some())
 }
 
 /// Returns those of the terminals that have opted out of a category.
@@ -113,7 +113,10 @@ pub(super) fn among(
     for (block, part) in by_block(&terminals.bitmap()) {
         let key = keys::out_of_category(app, category, block);
         out |= part
-            & tables.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+            & tables
+                .with_value(&key, |bytes| value::decode_set(&key, bytes))?
+                .transpose()?
+                .unwrap_or_default();
     }
     Ok(out)
 }

@@ -19,12 +19,12 @@ use crate::{
 
 impl Tables {
     pub fn connected(&self) -> TerminalSet {
-        self.ask(all)
+        self.query(all)
     }
 
     /// Returns whether an edge may still report a connection that a connection on another edge has taken over.
     pub fn may_be_replaced(&self) -> bool {
-        self.ask(|view| Ok(view.get(&keys::may_be_replaced())?.is_some()))
+        self.query(|view| Ok(view.get(&keys::may_be_replaced())?.is_some()))
     }
 }
 

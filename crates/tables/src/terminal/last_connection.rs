@@ -14,7 +14,7 @@ use crate::{
 impl Tables {
     /// Returns a terminal's last connection and last refused attempt. The result is empty if nothing is recorded.
     pub fn last_connection(&self, no: TerminalNo) -> LastConnection {
-        self.ask(|view| read::<LastConnection>(view, &keys::last_connection(no))).unwrap_or_default()
+        self.query(|view| read::<LastConnection>(view, &keys::last_connection(no))).unwrap_or_default()
     }
 }
 

@@ -27,22 +27,22 @@ use crate::{
 impl Tables {
     /// Returns the number of a terminal, registered or temporary.
     pub fn terminal_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
-        self.ask(|view| read::<TerminalNo>(view, &keys::terminal_id(app, id)))
+        self.query(|view| read::<TerminalNo>(view, &keys::terminal_id(app, id)))
     }
 
     /// Returns the app and id for each of these numbers, which must be ascending. Nearby rows are read in one pass.
-    pub fn holders(&self, nos: &[TerminalNo]) -> Vec<Option<(AppId, TerminalId)>> {
-        self.ask(|view| holders(view, nos))
+    pub fn apps_and_ids(&self, nos: &[TerminalNo]) -> Vec<Option<(AppId, TerminalId)>> {
+        self.query(|view| apps_and_ids(view, nos))
     }
 
-    /// Like `holders`, but returns only the ids.
+    /// Like `apps_and_ids`, but returns only the ids.
     pub fn terminal_ids(&self, nos: &[TerminalNo]) -> Vec<Option<TerminalId>> {
-        self.holders(nos).into_iter().map(|holder| holder.map(|(_, id)| id)).collect()
+        self.apps_and_ids(nos).into_iter().map(|holder| holder.map(|(_, id)| id)).collect()
     }
 
     /// Returns the number that a terminal had when it was deleted.
     pub fn former_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
-        self.ask(|view| read(view, &keys::former_no(app, id)))
+        self.query(|view| read(view, &keys::former_no(app, id)))
     }
 }
 
@@ -194,7 +194,7 @@ fn give_back(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn holders(view: &View, nos: &[TerminalNo]) -> Result<Vec<Option<(AppId, TerminalId)>>, StoreError> {
+fn apps_and_ids(view: &View, nos: &[TerminalNo]) -> Result<Vec<Option<(AppId, TerminalId)>>, StoreError> {
     let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(Vec::new()) };
     let mut rows = view.db.steps(&keys::terminal(*first), keys::after(keys::terminal(*last)))?;
     let holder_of = |no: &TerminalNo| {

@@ -45,7 +45,7 @@ impl Tables {
         after: Option<&OptOut>,
         limit: usize,
     ) -> Vec<OptOut> {
-        self.ask(|view| {
+        self.query(|view| {
             let all = category.map_or_else(|| keys::opt_outs(app), |name| keys::category_list(app, name));
             let from = after.map_or(all.clone(), |after| keys::after(keys::opt_out_in(all.clone(), after)));
             let mut names = Vec::new();
@@ -59,7 +59,7 @@ impl Tables {
 
     /// Returns whether the general list has an alias, and the categories whose lists have it.
     pub fn opt_outs_of_user(&self, app: AppId, alias: &str) -> (bool, BTreeSet<String>) {
-        self.ask(|view| Ok((has_alias(view, app, alias)?, categories::of_alias(view, app, alias)?)))
+        self.query(|view| Ok((has_alias(view, app, alias)?, categories::of_alias(view, app, alias)?)))
     }
 
     /// Returns those of the terminals that the general list matches.
@@ -69,14 +69,14 @@ impl Tables {
 
     /// Returns those of the terminals for which a push with this category would be dropped.
     pub fn opted_out_of(&self, app: AppId, category: Option<&str>, terminals: &TerminalSet) -> TerminalSet {
-        self.ask_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
+        self.query_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
     }
 
     /// Returns whether an opt-out may stop a push to this terminal. If not, [`Self::is_declined`] is `false` for every
     /// push.
     pub fn may_decline(&self, app: AppId, no: TerminalNo) -> bool {
         no.is_registered()
-            && self.ask(|view| {
+            && self.query(|view| {
                 // Deferred work may not have stored this terminal's categories yet, if its alias has many
                 // terminals.
                 let has_category = view.agreed.has_categories
@@ -93,7 +93,7 @@ impl Tables {
 
     /// Returns those of `terminals` for which [`Self::is_declined`] holds.
     pub fn declining(&self, app: AppId, push: PushId, terminals: &TerminalSet) -> TerminalSet {
-        let out = self.ask(|view| of_push(view, app, push, terminals));
+        let out = self.query(|view| of_push(view, app, push, terminals));
         if !out.is_empty() && self.obeys_opt_outs(push) { out.into() } else { TerminalSet::new() }
     }
 }
@@ -207,14 +207,17 @@ pub(crate) fn among(
         for (block, part) in by_block(&terminals.bitmap()) {
             let key = keys::opted_out(app, block);
             out |= part
-                & tables.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+                & tables
+                    .with_value(&key, |bytes| value::decode_set(&key, bytes))?
+                    .transpose()?
+                    .unwrap_or_default();
         }
     }
     Ok(out)
 }
 
 pub(crate) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
-    Ok(tables.show(&keys::opt_out_count(app), |_| ())?.is_some())
+    Ok(tables.with_value(&keys::opt_out_count(app), |_| ())?.is_some())
 }
 
 pub(crate) fn set(

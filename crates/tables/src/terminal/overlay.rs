@@ -19,14 +19,14 @@ use crate::{
 impl Tables {
     /// Returns a terminal's tags, including those from its user's record, sorted.
     pub fn tags_of(&self, no: TerminalNo) -> Vec<(String, String)> {
-        let row = self.ask(|view| read::<TerminalRow>(view, &keys::terminal(no)));
+        let row = self.query(|view| read::<TerminalRow>(view, &keys::terminal(no)));
         row.map(|row| row.attributes.tags).unwrap_or_default()
     }
 
     /// Returns a terminal's own tags, given its stored `tags`: removes those from its user's record, and restores the
     /// own tags that the record hides.
     pub fn own_tags(&self, no: TerminalNo, tags: Vec<(String, String)>) -> Vec<(String, String)> {
-        match self.ask(|view| read(view, &keys::overlay(no))) {
+        match self.query(|view| read(view, &keys::overlay(no))) {
             Some(row) => uncovered(tags, row),
             None => tags,
         }

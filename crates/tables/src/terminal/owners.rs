@@ -27,7 +27,7 @@ const CHECKS_PER_LOGIN: usize = 16;
 
 impl Tables {
     pub fn owner(&self, app: AppId, id: &TerminalId) -> Option<OwnerRow> {
-        self.ask(|view| read(view, &keys::owner(app, id)))
+        self.query(|view| read(view, &keys::owner(app, id)))
     }
 }
 

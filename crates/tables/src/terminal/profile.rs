@@ -35,12 +35,12 @@ const FEW: u64 = 32;
 impl Tables {
     /// Returns a terminal's profile, including the values from its user's record but not its app's defaults.
     pub fn profile(&self, no: TerminalNo) -> Profile {
-        self.ask(|view| of(view, no))
+        self.query(|view| of(view, no))
     }
 
     /// Returns a terminal's own profile, without the values from its user's record.
     pub fn own_profile(&self, no: TerminalNo) -> Profile {
-        self.ask(|view| {
+        self.query(|view| {
             let overlay = read::<OverlayRow>(view, &keys::overlay(no))?.unwrap_or_default();
             Ok(of(view, no)?.changed(&overlay.hidden_profile))
         })
@@ -54,12 +54,12 @@ impl Tables {
 
     /// Returns what an app's terminals use where their profiles have no value.
     pub fn profile_defaults(&self, app: AppId) -> ProfileDefaults {
-        self.ask(|view| defaults(view, app))
+        self.query(|view| defaults(view, app))
     }
 
     /// Returns the distinct time zones of an app's terminals, without the app's default.
     pub fn time_zones(&self, app: AppId) -> Vec<String> {
-        self.ask(|view| zones(view, app))
+        self.query(|view| zones(view, app))
     }
 }
 
@@ -142,7 +142,7 @@ pub(crate) fn by_language(
 }
 
 fn set(tables: &impl Read, key: &Key) -> Result<RoaringBitmap, StoreError> {
-    Ok(tables.show(key, |bytes| value::decode_set(key, bytes))?.transpose()?.unwrap_or_default())
+    Ok(tables.with_value(key, |bytes| value::decode_set(key, bytes))?.transpose()?.unwrap_or_default())
 }
 
 /// A part of a profile whose values can be enumerated: the time zone or the quiet hours.

@@ -14,7 +14,7 @@ use crate::{
 impl Tables {
     /// Returns the quiet hours that apply to a terminal, and its time zone.
     pub fn quiet_hours_of(&self, app: AppId, no: TerminalNo) -> Option<(QuietHours, String)> {
-        self.ask(|view| {
+        self.query(|view| {
             if !view.quiet_apps.contains(&app) || !no.is_registered() {
                 return Ok(None);
             }
@@ -47,8 +47,8 @@ impl Tables {
         }
         let (all, clock) = (terminals.bitmap(), |zone: &str| Some(local_minute(zone)));
         let groups = match all.len() <= SMALL_AUDIENCE_MAX as u64 {
-            true => self.ask(|view| by_minutes_left(view, app, &all, extra_minutes, clock)),
-            false => self.ask_snapshot(|tables| by_minutes_left(tables, app, &all, extra_minutes, clock)),
+            true => self.query(|view| by_minutes_left(view, app, &all, extra_minutes, clock)),
+            false => self.query_snapshot(|tables| by_minutes_left(tables, app, &all, extra_minutes, clock)),
         };
         groups.into_values().union().into()
     }

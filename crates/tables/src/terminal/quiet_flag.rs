@@ -13,7 +13,7 @@ use crate::{
 impl Tables {
     /// Returns whether any terminal or app has ever had quiet hours.
     pub fn has_quiet_hours(&self) -> bool {
-        self.ask(|view| Ok(view.agreed.has_quiet_hours))
+        self.query(|view| Ok(view.agreed.has_quiet_hours))
     }
 
     /// Returns whether an app or any of its terminals has ever had quiet hours.

@@ -30,7 +30,7 @@ const FEW_DEVICES: u64 = 8;
 impl Tables {
     /// Returns a user's record, which is empty for an unknown user.
     pub fn user_record(&self, app: AppId, alias: &str) -> UserRecord {
-        self.ask(|view| of(view, app, alias))
+        self.query(|view| of(view, app, alias))
     }
 }
 

@@ -46,14 +46,14 @@ pub struct TerminalRecord {
 impl Tables {
     /// Returns a terminal by its id, whether its number is registered or temporary.
     pub fn terminal_by_id(&self, app: AppId, id: &TerminalId) -> Option<TerminalRecord> {
-        self.ask(|view| match read::<TerminalNo>(view, &keys::terminal_id(app, id))? {
+        self.query(|view| match read::<TerminalNo>(view, &keys::terminal_id(app, id))? {
             Some(no) => terminal(view, no),
             None => Ok(None),
         })
     }
 
     pub fn terminal_by_no(&self, no: TerminalNo) -> Option<TerminalRecord> {
-        self.ask(|view| terminal(view, no))
+        self.query(|view| terminal(view, no))
     }
 
     /// Returns up to `limit` of an app's registered terminals whose ids follow `after`, sorted by id.
@@ -63,7 +63,7 @@ impl Tables {
         after: Option<&TerminalId>,
         limit: usize,
     ) -> Vec<TerminalRecord> {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let prefix = keys::terminal_ids(app);
             let from = after.map_or(prefix.clone(), |id| keys::after(keys::terminal_id(app, id)));
             let mut terminals = Vec::new();

@@ -29,19 +29,19 @@ pub enum Standing {
 impl Tables {
     /// Returns the time, in seconds since the epoch, at or before which the terminal's issued credentials are revoked.
     pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
-        self.ask(|view| revoked_until(view, app, id))
+        self.query(|view| revoked_until(view, app, id))
     }
 
     /// Returns whether a change of user has ever revoked credentials in this app.
     pub fn has_sign_outs(&self, app: AppId) -> bool {
-        self.ask(|view| Ok(view.get(&keys::has_sign_outs(app))?.is_some()))
+        self.query(|view| Ok(view.get(&keys::has_sign_outs(app))?.is_some()))
     }
 
     /// Returns whether a revoked credential that was issued at `issued_at` is revoked only by sign-outs, and not by a
     /// revocation of the terminal or its app.
     pub fn is_only_signed_out(&self, app: AppId, id: &TerminalId, issued_at: u64) -> bool {
         let Some(no) = self.terminal_no(app, id) else { return false };
-        self.ask(|view| {
+        self.query(|view| {
             let until = read::<SignInRow>(view, &keys::sign_in(no))?.and_then(|row| row.device_revoked_until);
             Ok(until.zip(view.app(app)).is_some_and(|(until, app)| issued_at > until.max(app.revoked_until)))
         })
@@ -59,7 +59,7 @@ impl Tables {
     /// Returns whether a terminal may be connected. `credential_issued_at` is in seconds since the epoch, or 0 without
     /// a credential.
     pub fn standing(&self, app: AppId, id: &TerminalId, credential_issued_at: u64) -> Standing {
-        self.ask(|view| {
+        self.query(|view| {
             let Some(row) = view.app(app) else { return Ok(Standing::NoApp) };
             let is_void = credential_issued_at != 0
                 && (credential_issued_at <= row.revoked_until

@@ -30,12 +30,12 @@ impl Tables {
     /// Omits terminals not seen in the [`cluster_proto::limits::SEEN_DAYS_MAX`] days before `now_ms`.
     pub fn last_seen(&self, terminals: &TerminalSet, now_ms: u64) -> BTreeMap<TerminalNo, u32> {
         let now_ms = self.true_ms(now_ms);
-        self.ask_snapshot(|tables| last(tables, now_ms, &terminals.bitmap()))
+        self.query_snapshot(|tables| last(tables, now_ms, &terminals.bitmap()))
     }
 
     /// Returns whether any stored set is too old for the audience term `seen` to select at the log time `now_ms`.
     pub fn seen_old(&self, now_ms: u64) -> bool {
-        self.ask(|view| has_old(view, view.agreed.time.true_ms(now_ms)))
+        self.query(|view| has_old(view, view.agreed.time.true_ms(now_ms)))
     }
 
     /// Returns the day of the log time `now_ms`, in UTC days since the epoch.

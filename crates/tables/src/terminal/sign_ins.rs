@@ -17,7 +17,7 @@ use crate::{
 impl Tables {
     /// Returns the sorted keys of the tags that belong to a terminal's user, and are removed when that user leaves.
     pub fn user_tag_keys(&self, no: TerminalNo) -> Vec<String> {
-        self.ask(|view| Ok(read::<SignInRow>(view, &keys::sign_in(no))?.unwrap_or_default().tag_keys))
+        self.query(|view| Ok(read::<SignInRow>(view, &keys::sign_in(no))?.unwrap_or_default().tag_keys))
     }
 }
 

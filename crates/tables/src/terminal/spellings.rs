@@ -33,12 +33,12 @@ impl Tables {
         variants(&label.key, &label.value).into_iter().any(|(key, value)| {
             let label = PushLabel { key, value };
             let [first, end] = [0, u64::MAX].map(|id| keys::labelled(app, &label, PushId(id)));
-            self.ask(|view| view.any(&first, end))
+            self.query(|view| view.any(&first, end))
         })
     }
 
     fn has_any(&self, mut prefixes: impl Iterator<Item = keys::Key>) -> bool {
-        prefixes.any(|prefix| self.ask(|view| view.any(&prefix, keys::prefix_end(&prefix))))
+        prefixes.any(|prefix| self.query(|view| view.any(&prefix, keys::prefix_end(&prefix))))
     }
 }
 

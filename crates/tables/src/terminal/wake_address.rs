@@ -43,7 +43,7 @@ impl Tables {
             return Vec::new();
         }
         let nos: Vec<_> = nos.into_iter().collect();
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut found = Vec::with_capacity(nos.len());
             for run in nos.chunk_by(|a, b| a < b && b.0 - a.0 <= SCAN_GAP_MAX) {
                 read_run(tables, run, &mut found)?;
@@ -56,18 +56,18 @@ impl Tables {
 
     /// Returns the terminal that has an address, even if that address is void.
     pub fn terminal_with_address(&self, app: AppId, target: &Target) -> Option<TerminalNo> {
-        self.ask(|view| read(view, &keys::wake_target(app, target)))
+        self.query(|view| read(view, &keys::wake_target(app, target)))
     }
 
     /// Returns the latest issue time of a credential from before a terminal's last user left, in seconds since the Unix
     /// epoch.
     pub fn logged_out_at(&self, no: TerminalNo) -> Option<u64> {
-        self.ask(|view| read(view, &keys::logged_out_at(no)))
+        self.query(|view| read(view, &keys::logged_out_at(no)))
     }
 
     /// Returns the terminal's app if the inbox secret is valid.
     pub fn inbox_app(&self, access: &InboxAccess) -> Option<AppId> {
-        self.ask(|view| inbox_app(view, access))
+        self.query(|view| inbox_app(view, access))
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) fn record(
             let taken = [(push.id, true)];
             push.settle(txn, &terminal, State::Delivered)?;
             push.close(txn)?;
-            exchanges::end_taken(txn, no, &taken)?;
+            exchanges::end_settled(txn, no, &taken)?;
         }
     }
     Ok(Applied::Reported { known })

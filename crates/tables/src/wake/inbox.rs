@@ -88,7 +88,7 @@ pub(super) fn report(
     }
     // End the session's exchanges for these pushes. Otherwise it would resume a QoS 2 delivery, perhaps to
     // the next user.
-    exchanges::end_taken(txn, no, &taken)?;
+    exchanges::end_settled(txn, no, &taken)?;
     let displayed: Vec<_> = report.displayed.into_iter().map(PushName::Id).collect();
     let opened = clicks.into_iter().map(PushName::Click).chain(report.opened.into_iter().map(PushName::Id));
     for (what, pushes) in [(AppReceipt::Displayed, displayed), (AppReceipt::Opened, opened.collect())] {

@@ -30,7 +30,7 @@ use crate::{
 impl Tables {
     /// Returns up to `limit` of an app's jobs after an id, in the order of their release.
     pub fn wake_jobs(&self, app: AppId, after: PushId, limit: usize) -> Vec<JobRow> {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut jobs = Vec::new();
             if limit > 0 {
                 let end = keys::prefix_end(&keys::wake_jobs(app));
@@ -44,18 +44,18 @@ impl Tables {
     }
 
     pub fn is_job_live(&self, job: PushId) -> bool {
-        let push = self.ask(|view| PushSets::open(view, job));
+        let push = self.query(|view| PushSets::open(view, job));
         push.is_some_and(|push| push.row.withdrawn.is_none() && push.row.settled_at_ms.is_none())
     }
 
     /// Returns the terminals that a job still has to wake.
     pub fn to_wake(&self, job: PushId) -> TerminalSet {
-        self.ask_snapshot(|tables| remaining(tables, job)).into()
+        self.query_snapshot(|tables| remaining(tables, job)).into()
     }
 
     /// Returns those of `terminals` for which the job's push is still pending and not withdrawn.
     pub fn to_wake_among(&self, job: PushId, terminals: &RoaringBitmap) -> TerminalSet {
-        let lacking = self.ask(|view| {
+        let lacking = self.query(|view| {
             let push = PushSets::open(view, job)?.filter(|push| push.row.withdrawn.is_none());
             push.map(|push| push.pending_of(view, terminals)).transpose()
         });
@@ -130,7 +130,7 @@ pub(super) fn deliverable(
         return Ok(RoaringBitmap::new());
     }
     let in_wave = push.in_part(txn, terminals)?;
-    sign_outs::without_taken(txn, push, push.pending_of(txn, &in_wave)? - push.collapsing(txn)?)
+    sign_outs::without_signed_out(txn, push, push.pending_of(txn, &in_wave)? - push.collapsing(txn)?)
 }
 
 fn remaining(tables: &impl Read, job: PushId) -> Result<RoaringBitmap, StoreError> {

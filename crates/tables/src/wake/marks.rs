@@ -27,37 +27,37 @@ use crate::{
 impl Tables {
     /// Returns the wake options and counts of a push. `push` must be its own id, not that of one of its waves.
     pub fn wake_status(&self, push: PushId) -> WakePushRow {
-        self.ask(|view| if view.agreed.has_wakes { read(view, &keys::wake_push(push)) } else { Ok(None) })
+        self.query(|view| if view.agreed.has_wakes { read(view, &keys::wake_push(push)) } else { Ok(None) })
             .unwrap_or_default()
     }
 
     /// Returns the wake overrides of a push. `push` must be its own id, not that of one of its waves.
     pub fn wake_overrides(&self, push: PushId) -> Overrides {
-        self.ask(|view| read(view, &keys::wake_overrides(push))).unwrap_or_default()
+        self.query(|view| read(view, &keys::wake_overrides(push))).unwrap_or_default()
     }
 
     pub fn wake_marked(&self, push: PushId, mark: Mark) -> TerminalSet {
-        self.ask_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
+        self.query_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
     }
 
     /// Returns those of `terminals` that a wake or their inbox may have given a push's message.
     pub fn sent_outside_mqtt(&self, push: PushId, terminals: &TerminalSet) -> TerminalSet {
-        self.ask(|view| wake_sets::claimed_or_exposed(view, push, &terminals.bitmap())).into()
+        self.query(|view| wake_sets::claimed_or_exposed(view, push, &terminals.bitmap())).into()
     }
 
     /// Returns whether a service accepted a push for a terminal's native address.
     pub fn is_sent_natively(&self, push: PushId, no: TerminalNo) -> bool {
-        self.ask(|view| WakeSet::Native.block(view, push, no.block())).contains(no.0)
+        self.query(|view| WakeSet::Native.block(view, push, no.block())).contains(no.0)
     }
 
     /// Returns the terminals for whose native address a service accepted a push.
     pub fn sent_natively(&self, push: PushId) -> TerminalSet {
-        self.ask_snapshot(|tables| WakeSet::Native.all(tables, push)).into()
+        self.query_snapshot(|tables| WakeSet::Native.all(tables, push)).into()
     }
 
     pub fn wake_mark_of(&self, push: PushId, no: TerminalNo) -> Option<Mark> {
         let has = |mark: &Mark| {
-            self.ask(|view| WakeSet::Marked(*mark).block(view, push, no.block())).contains(no.0)
+            self.query(|view| WakeSet::Marked(*mark).block(view, push, no.block())).contains(no.0)
         };
         self.wake_status(push).counts.into_iter().map(|(mark, _)| mark).find(has)
     }

@@ -25,7 +25,7 @@ use crate::{
 
 impl Tables {
     pub fn wake_settings(&self, app: AppId) -> WakeAppRow {
-        self.ask(|view| read(view, &keys::wake_app(app))).unwrap_or_default()
+        self.query(|view| read(view, &keys::wake_app(app))).unwrap_or_default()
     }
 
     pub fn has_wake_service(&self, app: AppId) -> bool {
@@ -35,12 +35,12 @@ impl Tables {
 
     /// Returns whether an app's notifications wake their terminals if the request does not specify it.
     pub fn wakes_by_default(&self, app: AppId) -> bool {
-        self.ask(|view| Ok(view.show(&keys::wakes_by_default(app), |_| ())?.is_some()))
+        self.query(|view| Ok(view.with_value(&keys::wakes_by_default(app), |_| ())?.is_some()))
     }
 
     /// Returns the apps that have ever used wakes or inboxes, in ascending order.
     pub fn waking_apps(&self) -> Vec<AppId> {
-        self.ask(|view| {
+        self.query(|view| {
             let all =
                 if view.agreed.has_wakes { view.keys(&keys::wake_apps(), usize::MAX)? } else { Vec::new() };
             Ok(all
@@ -58,7 +58,7 @@ pub(crate) fn enable(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if !std::mem::replace(&mut txn.agreed.has_wakes, true) {
         txn.put(keys::has_wakes(), &());
     }
-    if txn.show(&keys::wake_app(app), |_| ())?.is_none() {
+    if txn.with_value(&keys::wake_app(app), |_| ())?.is_none() {
         txn.put(keys::wake_app(app), &WakeAppRow::default());
     }
     Ok(())

@@ -309,7 +309,7 @@ impl Generator {
 
     /// Returns one step of a collapse, as the leader would propose it, sometimes with outdated information.
     fn collapse(&mut self) -> CommandBody {
-        let marked = self.tables.collapses(9);
+        let marked = self.tables.pushes_with_older_to_replace(9);
         let by = marked.choose(&mut self.rng).copied().unwrap_or_else(|| self.push());
         let limit = self.rng.random_range(1..6);
         let found = self.tables.to_collapse(by, limit).unwrap_or_default();

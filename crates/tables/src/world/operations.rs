@@ -57,8 +57,8 @@ impl Generator {
                     .map(Command::own),
                 );
                 let edge = 1 + turn / 3 % 2;
-                let life = self.incarnations.get(&edge).copied().unwrap_or_default();
-                let origin = Some(self.number(edge, life, Lane::Publish));
+                let incarnation = self.incarnations.get(&edge).copied().unwrap_or_default();
+                let origin = Some(self.number(edge, incarnation, Lane::Publish));
                 batch.commands.push(Command { origin, body: super::events::change(turn, batch.at_ms) });
             }
             if self.tables.level() >= Level::V0_3 {
@@ -93,10 +93,12 @@ impl Generator {
                     batch.commands.push(Command::own(super::logins::together(self.index / 22)));
                 }
                 if self.index.is_multiple_of(7) {
-                    let life = self.incarnations.get(&1).copied().unwrap_or_default();
+                    let incarnation = self.incarnations.get(&1).copied().unwrap_or_default();
                     let behind = Predecessor { distance: 1, index: 0 };
                     let body = CommandBody::Behind(behind, Box::new(CommandBody::Nothing));
-                    batch.commands.push(Command { origin: Some(self.number(1, life, Lane::Publish)), body });
+                    batch
+                        .commands
+                        .push(Command { origin: Some(self.number(1, incarnation, Lane::Publish)), body });
                 }
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
@@ -172,8 +174,8 @@ impl Generator {
             let app = if nth == 2 { AppId(999) } else { AppId::DEFAULT };
             open.push(push, &Message { app, ..message(PushKind::Topic, topic, None) });
         }
-        let life = self.incarnations.get(&1).copied().unwrap_or_default();
-        let origin = Some(self.number(1, life, Lane::Publish));
+        let incarnation = self.incarnations.get(&1).copied().unwrap_or_default();
+        let origin = Some(self.number(1, incarnation, Lane::Publish));
         let bundle = AcceptBundle { pushes: open.close(), refused: 1, category: None, sender: None };
         let body = match self.tables.level() >= Level::V0_4 && self.index.is_multiple_of(32) {
             true => CommandBody::AcceptPart(BundlePart::WHOLE, bundle),
@@ -248,7 +250,7 @@ impl Generator {
 
     fn monitoring(&self, turn: u64) -> CommandBody {
         let edge = cluster_proto::NodeId(1 + turn % 2);
-        CommandBody::Monitoring(match (turn % 3, self.tables.last_life(edge)) {
+        CommandBody::Monitoring(match (turn % 3, self.tables.last_incarnation(edge)) {
             (0, Some(incarnation)) => {
                 MonitoringChange::EdgeLost { edge, incarnation, address: "edge:7400".to_owned() }
             }

@@ -42,7 +42,7 @@ pub(super) fn changes(tables: &Tables, turn: u64) -> Vec<CommandBody> {
 fn fallback_limit(tables: &Tables, turn: u64) -> Option<FallbackChange> {
     let app = AppId::DEFAULT;
     let is_even = (turn / 7).is_multiple_of(2);
-    let place = || tables.webhook(app, Feed::Fallback).map(|webhook| webhook.place);
+    let place = || tables.webhook(app, Feed::Fallback).map(|webhook| webhook.cursor);
     Some(match turn % 7 {
         0 => {
             let budget = is_even.then_some(FallbackBudget { items: 3, period_ms: 60_000 });

@@ -149,7 +149,7 @@ fn apply(
     let hints = effects.iter().flat_map(|effect| match effect {
         // Only the marks of pending terminals matter, and the rest of the audience only to best-effort subscribers.
         Effect::Accepted(push) => {
-            let is_whole_audience = push.is_whole_audience && push.shown;
+            let is_whole_audience = push.is_whole_audience && push.reaches_best_effort;
             vec![AcceptedPush {
                 marked: &push.marked & &push.pending,
                 is_whole_audience,

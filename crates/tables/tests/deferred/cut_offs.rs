@@ -128,7 +128,7 @@ fn a_deferred_sign_out_counts_all_its_pushes() {
     broadcasts(&mut store, APP, 5);
     assert_eq!(store.apply(sign_out("old-0", None)), Applied::SignedOut { taken: 1 });
     store.finish_deferred();
-    assert_eq!(store.tables.taken_in_steps(TerminalNo(1)), Some(5));
+    assert_eq!(store.tables.settled_by_deferred_sign_out(TerminalNo(1)), Some(5));
     store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([1]) });
     store.finish_deferred();
     assert_eq!(leftovers(&store), 0);

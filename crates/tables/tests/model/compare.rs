@@ -249,7 +249,7 @@ impl Model {
     }
 
     fn compare_collapses(&self, tables: &Tables) {
-        let marked: BTreeSet<_> = tables.collapses(usize::MAX).into_iter().collect();
+        let marked: BTreeSet<_> = tables.pushes_with_older_to_replace(usize::MAX).into_iter().collect();
         assert_eq!(marked, self.pushes.marked);
         let held = |(id, push): (&PushId, &Push)| (!push.collapsing().is_empty()).then_some(*id);
         let held: Vec<_> = self.pushes.kept.iter().filter_map(held).collect();

@@ -250,12 +250,12 @@ impl Model {
     fn body(&mut self, origin: Option<&Origin>, body: &CommandBody) -> Applied {
         match body {
             CommandBody::EdgeStarted { edge, incarnation } => {
-                self.end_life(edge.0, incarnation.0 - 1);
+                self.end_incarnation(edge.0, incarnation.0 - 1);
                 self.edges.insert(edge.0, (incarnation.0, false, BTreeMap::new()));
                 Applied::Done
             }
             CommandBody::EdgeEnded { edge, incarnation } => {
-                self.end_life(edge.0, incarnation.0);
+                self.end_incarnation(edge.0, incarnation.0);
                 self.edges.get_mut(&edge.0).unwrap().1 = true;
                 Applied::Done
             }

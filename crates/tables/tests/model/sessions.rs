@@ -188,7 +188,7 @@ impl Model {
         Applied::Done
     }
 
-    pub(crate) fn end_life(&mut self, edge: u64, upto: u64) {
+    pub(crate) fn end_incarnation(&mut self, edge: u64, upto: u64) {
         let at_ms = self.at_ms;
         let held = self.sessions.iter_mut();
         let held = held.filter(|(_, s)| s.holder.0 == edge && s.holder.1 <= upto);

@@ -240,7 +240,7 @@ fn the_end_of_an_edge_with_very_many_sessions_is_done_a_part_at_a_time() {
 }
 
 #[test]
-fn a_new_life_of_an_edge_publishes_the_wills_of_the_one_before() {
+fn a_new_incarnation_of_an_edge_publishes_the_wills_of_the_one_before() {
     let mut store = Store::new();
     connect(&mut store, &connection(1, 1, 1), 0, will("down", 30));
     store.apply(CommandBody::EdgeStarted { edge: NodeId(1), incarnation: Incarnation(2) });

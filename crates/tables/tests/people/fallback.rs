@@ -58,7 +58,7 @@ fn pass(store: &mut Store, ms: u64) {
 fn items_after(store: &mut Store, ms: u64) -> Vec<String> {
     pass(store, ms);
     let webhook = store.tables.webhook(APP, Feed::Fallback).unwrap();
-    let page = store.tables.hand_overs(webhook.place, 10_000);
+    let page = store.tables.hand_overs(webhook.cursor, 10_000);
     store.apply(CommandBody::AdvanceWebhook {
         app: APP,
         generation: webhook.generation,
@@ -177,7 +177,7 @@ fn an_item_has_the_language_of_the_record_or_of_any_device() {
     );
     let push = send(&mut store, to_users(&["u0", "far"]), vec![texts()]);
     pass(&mut store, AFTER_MS);
-    let items = store.tables.hand_overs(store.tables.webhook(APP, Feed::Fallback).unwrap().place, 10).items;
+    let items = store.tables.hand_overs(store.tables.webhook(APP, Feed::Fallback).unwrap().cursor, 10).items;
     let text = |item: &tables::HandOver| {
         store.tables.user_edition(push, item.no, item.user_profile.as_ref().unwrap()).unwrap().message.payload
     };

@@ -55,7 +55,7 @@ pub(in crate::cli) struct List<'a> {
     columns: Option<Box<Columns>>,
     /// The separator that a first line `sep=` named.
     separator: Option<u8>,
-    is_at_its_begin: bool,
+    is_at_start: bool,
     has_profile_columns: bool,
     /// The line number of the last terminal.
     line: usize,
@@ -146,7 +146,7 @@ impl<'a> List<'a> {
             format,
             columns: None,
             separator: None,
-            is_at_its_begin: true,
+            is_at_start: true,
             has_profile_columns: false,
             line: 0,
         })
@@ -166,7 +166,7 @@ impl<'a> List<'a> {
     fn terminal(&mut self, record: Record) -> Result<Option<NewTerminal>, String> {
         let line = match record {
             Record::Object(json) => {
-                self.is_at_its_begin = false;
+                self.is_at_start = false;
                 return Ok(Some(files::json::<JsonTerminal>(&json)?.into()));
             }
             Record::Line(line) => line,
@@ -181,7 +181,7 @@ impl<'a> List<'a> {
         if let Some(columns) = &mut self.columns {
             return columns.row(&line)?.map(|terminal| check_plausible(terminal, self.format)).transpose();
         }
-        if self.is_at_its_begin {
+        if self.is_at_start {
             // Excel reads the separator from such a line.
             if let Some(separator) = line.trim_end().strip_prefix("sep=").filter(|rest| rest.len() <= 1) {
                 self.separator = separator.bytes().next();
@@ -190,7 +190,7 @@ impl<'a> List<'a> {
             if line.trim_matches([',', ';']).is_empty() {
                 return Ok(None);
             }
-            self.is_at_its_begin = false;
+            self.is_at_start = false;
             self.columns = Columns::of_header(&line, self.separator)?.map(Box::new);
             if self.columns.is_some() {
                 return Ok(None);

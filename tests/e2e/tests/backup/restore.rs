@@ -76,7 +76,7 @@ fn nothing_that_was_numbered_after_the_backup_is_taken_for_something_new() {
     let cursor = harness::answer::text(receipts.lines().last().unwrap(), "cursor");
     restore_and_start(&mut site, "b", "");
 
-    // The edge begins a new life, and its terminals come again.
+    // The edge begins a new incarnation, and its terminals come again.
     let last = terminal.next(Instant::now() + Duration::from_secs(60));
     assert!(matches!(last, None | Some(Packet::Disconnect(_))), "{last:?}");
     let (mut terminal, connack) = site.open_session(2, &early);

@@ -109,7 +109,7 @@ fn the_terminals_of_an_edge_that_dies_or_stops_are_told_as_disconnected() {
     site.kill(EDGE);
     site.stop(OTHER_EDGE);
     site.heal();
-    eventually("its next life has ended the last", || told_of(&site, "a").len() == 3);
+    eventually("its next incarnation has ended the last", || told_of(&site, "a").len() == 3);
     assert_eq!(told_of(&site, "a")[2], "disconnected edge-lost");
     assert_eq!(told_of(&site, "b")[2], "disconnected sent-away");
 }

@@ -41,7 +41,7 @@ impl Collapses {
         if self.series.is_empty() {
             return Ok(());
         }
-        self.marked = tables.collapses(usize::MAX);
+        self.marked = tables.pushes_with_older_to_replace(usize::MAX);
         for (&(_, no), series) in &self.series {
             for (wave, older) in series {
                 let mut later = series.range((Bound::Excluded(*wave), Bound::Unbounded)).map(|(_, it)| it);

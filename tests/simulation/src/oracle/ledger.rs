@@ -287,7 +287,8 @@ impl Ledger {
     }
 
     pub(super) fn note_purged(&mut self, tables: &Tables) {
-        self.purged = self.keys.keys().copied().filter(|push| tables.whole_push(*push).is_none()).collect();
+        self.purged =
+            self.keys.keys().copied().filter(|push| tables.app_and_own_id(*push).is_none()).collect();
     }
 
     /// Excuses terminals from the open pushes for which `applies` holds.

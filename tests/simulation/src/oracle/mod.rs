@@ -434,7 +434,11 @@ impl Oracle {
         self.check(|it| {
             for (index, client) in it.clients.terminals.iter().enumerate() {
                 let Some(no) = client.no else {
-                    it.frames.check_binding(term, leader, Who::Named(AppId::DEFAULT, message::id(index)))?;
+                    it.frames.check_binding(
+                        term,
+                        leader,
+                        Who::Unnumbered(AppId::DEFAULT, message::id(index)),
+                    )?;
                     continue;
                 };
                 it.frames.check_binding(term, leader, Who::Numbered(no))?;
@@ -507,7 +511,7 @@ impl Oracle {
             return Ok(());
         };
         for item in items.iter().filter(|it| it.outcome == Outcome::NotWritten) {
-            let Some((_, push)) = tables.whole_push(item.push) else { continue };
+            let Some((_, push)) = tables.app_and_own_id(item.push) else { continue };
             for &(conn, key, (handed_at, _)) in &self.receptions.tracked {
                 let Connection { terminal, edge, .. } = self.clients.connections[conn];
                 let Some(logged) =

@@ -28,7 +28,7 @@ impl Waves {
         let position = tables.applied();
         let known = std::mem::replace(&mut self.last_id, position.last_push);
         for id in (known.0 + 1..=position.last_push.0).map(PushId) {
-            let push = tables.whole_push(id).map_or(id, |(_, push)| push);
+            let push = tables.app_and_own_id(id).map_or(id, |(_, push)| push);
             let is_keyed =
                 push != id && tables.push(push).is_some_and(|it| it.options.collapse_key.is_some());
             self.add(id, push, is_keyed, position.at_ms);

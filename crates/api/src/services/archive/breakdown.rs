@@ -55,7 +55,7 @@ pub(super) fn of(
     let mut lacking = TerminalSet::new();
     let mut others = TerminalSet::new();
     let waking =
-        tables.whole_push(push).map(|(_, id)| id).filter(|id| tables.wake_status(*id).options.is_some());
+        tables.app_and_own_id(push).map(|(_, id)| id).filter(|id| tables.wake_status(*id).options.is_some());
     for (state, set) in &by_state {
         *(if has_it(*state, waking.is_some()) { &mut others } else { &mut lacking }) |= set;
     }

@@ -193,7 +193,7 @@ impl Services {
         let (app, push) = self.push_for(&self.authorizer.allow(request)?, app, push).await?;
         self.linearize().await?;
         let record = self.push_of(app, push)?;
-        match self.tables.whole_push(push) {
+        match self.tables.app_and_own_id(push) {
             // The record of a wave may have a translation.
             Some((_, whole)) if whole != push => Ok((whole, self.push_of(app, whole)?)),
             _ => Ok((push, record)),

@@ -61,7 +61,7 @@ impl Services {
             _ if self.is_member(node) => true,
             Some(enrolment) => enrolment != Enrolment::Removed,
             // A restore may have lost the record of an edge's join.
-            None => self.tables.last_life(node).is_some(),
+            None => self.tables.last_incarnation(node).is_some(),
         };
         if !is_known {
             return Err(Reason::NodeNotFound

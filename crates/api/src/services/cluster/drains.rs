@@ -24,7 +24,7 @@ impl Services {
         if edge.is_some_and(|edge| edge.linked && !edge.level.has(Feature::Drains)) {
             return Err(Reason::UpgradeUnfinished.status(format!("node {node} {TOO_OLD}")));
         }
-        let is_edge = self.tables.last_life(node).is_some();
+        let is_edge = self.tables.last_incarnation(node).is_some();
         let relies_on = self.stand_ins(node, is_edge, &edges)?;
         let terminals = edge.map_or(0, |edge| edge.connected);
         tracing::info!(%node, rate, terminals, "draining a node");
@@ -42,7 +42,7 @@ impl Services {
         if self.tables.is_drained(node) {
             tracing::info!(%node, "undraining a node");
             self.commit_as(act, CommandBody::Undrain { node }).await?;
-        } else if self.tables.last_life(node).is_none() && !self.is_member(node) {
+        } else if self.tables.last_incarnation(node).is_none() && !self.is_member(node) {
             return Err(unknown(node));
         }
         self.drains().await

@@ -22,7 +22,7 @@ impl Services {
             let is_renewed = match self.tables.enrolment(id) {
                 Some(enrolment) => enrolment != Enrolment::Removed,
                 // A restore may have lost the record of an edge's join.
-                None => joins.is_some() && self.tables.last_life(id).is_some(),
+                None => joins.is_some() && self.tables.last_incarnation(id).is_some(),
             };
             let was_lost = self.tables.lost_edges().iter().any(|lost| lost.edge == id);
             return match (is_renewed, was_lost) {

@@ -136,7 +136,7 @@ impl Services {
             *words += "; unless the push is urgent, quiet hours count as not connected";
         }
         let is_unanswered = explanation == Explanation::WrittenUnanswered;
-        let Some((_, whole)) = self.tables.whole_push(push).filter(|_| is_unanswered) else { return };
+        let Some((_, whole)) = self.tables.app_and_own_id(push).filter(|_| is_unanswered) else { return };
         if self.tables.is_sent_natively(whole, no) {
             *words = "the terminal has a native address, so its app reports nothing".to_owned();
         } else if self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no) {
@@ -168,7 +168,7 @@ impl Services {
         explanation: Explanation,
         words: &mut String,
     ) -> String {
-        let whole = self.tables.whole_push(push).filter(|_| explanation == Explanation::Capped);
+        let whole = self.tables.app_and_own_id(push).filter(|_| explanation == Explanation::Capped);
         let category = whole.and_then(|(_, whole)| self.tables.category(whole));
         let caps = category.zip(self.tables.sending_rules(app)).map(|(name, rules)| rules.caps_of(&name));
         if let Some(caps) = caps.filter(|caps| !caps.is_empty()) {
@@ -187,7 +187,7 @@ impl Services {
         explanation: Explanation,
         words: &mut String,
     ) -> Option<WakeMark> {
-        let (app, whole) = self.tables.whole_push(push)?;
+        let (app, whole) = self.tables.app_and_own_id(push)?;
         if self.tables.wake_status(whole).options.is_none() {
             let is_missed = matches!(explanation, Explanation::NotConnected | Explanation::TimeToLiveOver);
             if is_missed && self.describe_address(app, no).is_some() {
@@ -245,7 +245,7 @@ impl Services {
             return is_muted
                 .then(|| "; the terminal's app has no permission to show notifications".to_owned());
         }
-        let (_, whole) = self.tables.whole_push(push)?;
+        let (_, whole) = self.tables.app_and_own_id(push)?;
         let button = self.tables.clicked_by(whole, no)?;
         let id = outbound::receipts::buttons(&self.tables, whole).into_iter().nth(button.into())?;
         Some(format!(", by the button {id}"))
@@ -253,7 +253,7 @@ impl Services {
 
     /// Returns whether the terminal was handed over, and adds that to the text, if the push has a fallback.
     fn explain_fallback(&self, app: AppId, push: PushId, no: TerminalNo, words: &mut String) -> bool {
-        let whole = self.tables.whole_push(push).map_or(push, |(_, whole)| whole);
+        let whole = self.tables.app_and_own_id(push).map_or(push, |(_, whole)| whole);
         let Some(fallback) = marks::fallback(&self.tables, whole) else { return false };
         let is_handed_over = self.tables.is_handed_over(whole, no);
         *words += match (is_handed_over, fallback.open_deadlines) {

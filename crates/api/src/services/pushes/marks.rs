@@ -62,7 +62,7 @@ pub(in crate::services) fn count_wakes(status: &mut admin::StatusResponse, count
 
 /// Returns the terminals with any of these marks. A wave's id stands for its whole push.
 pub(super) fn terminals(tables: &Tables, push: PushId, marks: &[Mark]) -> TerminalSet {
-    let whole = tables.whole_push(push).map_or(push, |(_, whole)| whole);
+    let whole = tables.app_and_own_id(push).map_or(push, |(_, whole)| whole);
     marks.iter().fold(TerminalSet::new(), |all, mark| all | &tables.wake_marked(whole, *mark))
 }
 

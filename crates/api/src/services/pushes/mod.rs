@@ -233,7 +233,7 @@ impl Pushes for Services {
             }
             Listed::Marked(wanted) => marks::terminals(tables, push, &wanted),
             Listed::HandedOver => {
-                tables.handed_over(tables.whole_push(push).map_or(push, |(_, whole)| whole))
+                tables.handed_over(tables.app_and_own_id(push).map_or(push, |(_, whole)| whole))
             }
             Listed::Reported(what) => tables.reported(push, what).unwrap_or_default(),
         });
@@ -356,7 +356,7 @@ pub(super) fn response(
     counts: &Counts,
     log_index: u64,
 ) -> admin::StatusResponse {
-    let whole = record.options.release.as_ref().and_then(|_| tables.whole_push(push));
+    let whole = record.options.release.as_ref().and_then(|_| tables.app_and_own_id(push));
     let mut answer = admin::StatusResponse {
         push: push.0,
         wave_of: whole.filter(|(_, own)| *own != push).map_or(0, |(_, own)| own.0),

@@ -72,7 +72,7 @@ impl Services {
     /// Keeps the absence of a removed node's edge from being reported.
     pub(in crate::services) async fn forget_edge(&self, edge: NodeId) -> Result<(), Status> {
         // A restore forgets the incarnations of the edges that it records as lost.
-        let is_known = self.tables.last_life(edge).is_some()
+        let is_known = self.tables.last_incarnation(edge).is_some()
             || self.tables.lost_edges().iter().any(|lost| lost.edge == edge);
         if !self.tables.has(Feature::HealthRecords) || !is_known {
             return Ok(());

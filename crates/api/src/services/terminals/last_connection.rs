@@ -65,7 +65,7 @@ impl Obstacles {
 pub(super) fn show_connection(tables: &Tables, connection: Connection) -> admin::LastConnection {
     let Connection { peer, incarnation, began_at_ms, end, .. } = connection;
     let (ended_at_ms, End { reason, code }) = end.unwrap_or_else(|| {
-        let is_alive = tables.edge_seqs(peer.edge).is_some_and(|(life, _)| life == incarnation);
+        let is_alive = tables.edge_seqs(peer.edge).is_some_and(|(current, _)| current == incarnation);
         (0, End { reason: if is_alive { "" } else { "edge-lost" }.to_owned(), code: 0 })
     });
     admin::LastConnection {

@@ -71,7 +71,8 @@ impl Services {
         let Applied::SignedIn { no, issued_at, previous, taken } = applied else {
             return Err(status::unexpected(&applied));
         };
-        let taken = if is_same_user { taken } else { self.tables.taken_in_steps(no).unwrap_or(taken) };
+        let taken =
+            if is_same_user { taken } else { self.tables.settled_by_deferred_sign_out(no).unwrap_or(taken) };
         let issuer = self.credential_issuer(app, name, grant).await?;
         let credential = Some(issuer.credential(id, no, issued_at).map_err(|error| status::issue(&error))?);
         Ok(admin::SignInResponse { credential, previous_user: previous.unwrap_or_default(), taken, warnings })
@@ -112,7 +113,7 @@ impl Services {
         let body = body.audited(self.kept(act));
         match self.change_users(QueueId::SignOuts(app), no.into_iter().collect(), body).await? {
             Applied::SignedOut { taken } => {
-                let taken = no.and_then(|no| self.tables.taken_in_steps(no)).unwrap_or(taken);
+                let taken = no.and_then(|no| self.tables.settled_by_deferred_sign_out(no)).unwrap_or(taken);
                 Ok(admin::SignOutResponse { signed_out: true, taken })
             }
             Applied::Done if is_known() => Ok(admin::SignOutResponse::default()),

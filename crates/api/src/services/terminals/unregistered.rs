@@ -38,7 +38,7 @@ fn show(
     UnregisteredPart { named, temporary, next }: UnregisteredPart,
 ) -> admin::UnregisteredPage {
     let (nos, edges): (Vec<_>, Vec<_>) = temporary.into_iter().unzip();
-    let holders = tables.holders(&nos).into_iter().zip(edges);
+    let holders = tables.apps_and_ids(&nos).into_iter().zip(edges);
     let temporary =
         holders.filter_map(|(holder, edge)| holder.filter(|(of, _)| *of == app).map(|(_, id)| (id, edge)));
     let clients = named.into_iter().chain(temporary).filter_map(|(id, edge)| {

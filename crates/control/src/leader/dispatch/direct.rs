@@ -82,7 +82,7 @@ impl Dispatcher<'_> {
             if !handed.is_empty() {
                 self.flight.handed.add(push, &handed);
                 let dispatching = Dispatching::untraced(push, all.accepted_at_ms);
-                self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
+                self.cx.timings.handed(self.cx.now.log_ms, dispatching, handed);
             }
         });
         self.send_direct(all, &mut unsent);

@@ -39,7 +39,7 @@ impl Mutes {
             return;
         };
         let (Some(link), Some(at_edge)) = (edge.live_link(), roster.by_edge().get(&node)) else { return };
-        let now_ms = cx.now.wall_ms;
+        let now_ms = cx.now.log_ms;
         self.0.retain(|_, checked| now_ms < checked.until_ms);
         let defaults = cx.tables.profile_defaults(app);
         let earlier = self.0.remove(&(link, app)).filter(|checked| checked.defaults == defaults);

@@ -17,7 +17,7 @@ use crate::leader::{
     context::Context,
     dispatch::Dispatch,
     edges::Edges,
-    event::{Action, Answer, LinkId},
+    event::{Action, LinkId, ProposalResult},
     output::{Checked, PublishingBundle},
     precedence::{Precedence, Slot},
     quotas::AppQuotas,
@@ -89,7 +89,7 @@ pub(in crate::leader) fn published(
     relay: &Relay,
     dispatch: &mut Dispatch,
     publishing: &PublishingBundle,
-    result: &Answer,
+    result: &ProposalResult,
 ) {
     let PublishingBundle { link, seq, ref messages } = *publishing;
     let Ok(Applied::Bundle(applied)) = result else {
@@ -143,7 +143,7 @@ fn not_applied(
     edges: &Edges,
     dispatch: &mut Dispatch,
     publishing: &PublishingBundle,
-    result: &Answer,
+    result: &ProposalResult,
 ) {
     let PublishingBundle { link, seq, ref messages } = *publishing;
     await_outcome(cx, &mut dispatch.precedence, messages.heads().map(|message| message.publisher), result);

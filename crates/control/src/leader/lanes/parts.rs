@@ -13,7 +13,7 @@ use tables::Applied;
 use super::give_up_link;
 use crate::leader::{
     context::Context,
-    event::{Answer, LinkId},
+    event::{LinkId, ProposalResult},
     output::{PublishingBundle, Waiting},
 };
 
@@ -25,7 +25,7 @@ pub(in crate::leader) struct Parts(BTreeMap<(LinkId, u64), Divided>);
 struct Divided {
     bundle: PublishingBundle,
     /// The result of each part, once it has arrived. Results may arrive in any order.
-    results: Vec<Option<Answer>>,
+    results: Vec<Option<ProposalResult>>,
 }
 
 impl Parts {
@@ -72,8 +72,8 @@ impl Parts {
         &mut self,
         cx: &mut Context,
         (key, nth): ((LinkId, u64), usize),
-        result: Answer,
-    ) -> Option<(PublishingBundle, Answer)> {
+        result: ProposalResult,
+    ) -> Option<(PublishingBundle, ProposalResult)> {
         if !matches!(result, Ok(Applied::Bundle(_) | Applied::Duplicate)) {
             // Close the link at once. Otherwise later commands would find a gap in the lane, which ends the edge's
             // incarnation.

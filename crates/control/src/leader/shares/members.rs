@@ -14,7 +14,7 @@ use cluster_proto::{
     DropReason, Feature, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     link::{Deliver, HeldForShare, OutboundStage, Receipt, SharedInFlight},
 };
-use fabric_core::link::Handed;
+use fabric_core::link::InFlightDeliveries;
 
 use super::Shares;
 use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
@@ -94,7 +94,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         no: TerminalNo,
     ) {
         let Some(binding) = roster.presence().numbered(no).copied() else { return };
@@ -132,7 +132,7 @@ impl Shares {
 
     /// Records the disconnected members of a share as the holders of the pushes whose QoS 2 exchanges they have begun.
     /// Called when the share gets its first connected member.
-    fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
+    fn claim_begun(&mut self, cx: &Context, handed: &mut InFlightDeliveries, share: TerminalNo) {
         for (member, _) in cx.tables.share_members(share) {
             for delivery in cx.tables.outbound(member) {
                 let is_begun = delivery.target == share && delivery.stage == OutboundStage::Begun;
@@ -149,7 +149,7 @@ impl Shares {
     pub(in crate::leader) fn claim(
         &mut self,
         cx: &Context,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         share: TerminalNo,
         push: PushId,
         member: TerminalNo,
@@ -160,7 +160,7 @@ impl Shares {
         }
         // The awaited receipt may be about an earlier assignment, so a member that has the push takes precedence.
         if self.awaits_receipt(share, push) {
-            self.held_in_place.remove(&(push, share));
+            self.held_for_share.remove(&(push, share));
             self.turns.give_back(share, push);
         }
         handed.add_one(push, share);
@@ -190,8 +190,8 @@ impl Shares {
         // get them.
         if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| leaving.held_pushes_were_written) {
             for (push, share) in self.turns.held_with_qos_2(no) {
-                self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), HoldReason::Reconnected(leaving));
+                self.turns.hold_for_share(share, push);
+                self.held_for_share.insert((push, share), HoldReason::Reconnected(leaving));
             }
         }
         if present {
@@ -214,7 +214,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         no: TerminalNo,
     ) {
         self.leaving.remove(&no);
@@ -232,9 +232,9 @@ impl Shares {
     ) {
         if reports_writes(cx, roster, node) {
             for (push, share) in self.unrecorded_qos_2_pushes(cx, no) {
-                self.turns.hold_in_place(share, push);
+                self.turns.hold_for_share(share, push);
                 let reason = HoldReason::ReceiptFrom { edge: node, is_unrecorded: true };
-                self.held_in_place.insert((push, share), reason);
+                self.held_for_share.insert((push, share), reason);
             }
         }
         self.member_gone(no);
@@ -257,8 +257,8 @@ impl Shares {
         for no in gone {
             let reason = HoldReason::ReceiptFrom { edge: node, is_unrecorded: !records_exchanges(cx, no) };
             for (push, share) in self.turns.held_with_qos_2(no) {
-                self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), reason);
+                self.turns.hold_for_share(share, push);
+                self.held_for_share.insert((push, share), reason);
             }
             self.member_gone(no);
         }
@@ -278,8 +278,8 @@ impl Shares {
             // If the newer connection has ended the session, the tables no longer say which QoS was granted.
             let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
             for (push, share) in with_qos_2(cx, self.turns.held(no).collect()) {
-                self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), HoldReason::ReportedReceipt { until_ms });
+                self.turns.hold_for_share(share, push);
+                self.held_for_share.insert((push, share), HoldReason::ReportedReceipt { until_ms });
             }
         }
         self.member_gone(no);
@@ -291,7 +291,7 @@ impl Shares {
         &mut self,
         cx: &Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         node: NodeId,
         in_flight: &BTreeMap<PushId, TerminalSet>,
         reported: &[HeldForShare],
@@ -308,7 +308,7 @@ impl Shares {
             unclaimed.extend((set & &shares).iter().map(|share| (*push, share)));
         }
         for member in &members {
-            self.turns.has_only(*member, |push, share| unclaimed.contains(&(push, share)));
+            self.turns.retain_reported(*member, |push, share| unclaimed.contains(&(push, share)));
         }
         let awaited = self.take_awaited_from(node);
         for &(push, share) in awaited.keys() {
@@ -373,7 +373,7 @@ impl Shares {
     fn await_receipt(
         &mut self,
         cx: &Context,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         share: TerminalNo,
         push: PushId,
         reason: HoldReason,
@@ -381,7 +381,7 @@ impl Shares {
         // A push whose exchange has begun stays with that member anyway.
         if cx.tables.begun_by(push, share).is_none() {
             self.claim(cx, handed, share, push, share, false);
-            self.held_in_place.insert((push, share), reason);
+            self.held_for_share.insert((push, share), reason);
         }
     }
 
@@ -389,7 +389,7 @@ impl Shares {
     /// and whether its exchange may be unrecorded.
     fn take_awaited_from(&mut self, node: NodeId) -> BTreeMap<(PushId, TerminalNo), bool> {
         let ended = self
-            .held_in_place
+            .held_for_share
             .extract_if(.., |_, it| matches!(it, HoldReason::ReceiptFrom { edge, .. } if *edge == node));
         ended
             .map(|(key, reason)| (key, matches!(reason, HoldReason::ReceiptFrom { is_unrecorded: true, .. })))
@@ -401,7 +401,7 @@ impl Shares {
     /// another member gets the push. With QoS 2 the wait ends after `REPORTED_RECEIPT_MS`, and otherwise at the next
     /// tick.
     pub(in crate::leader) fn note_unacknowledged(&mut self, cx: &Context, node: NodeId, items: &[Receipt]) {
-        if self.held_in_place.is_empty() {
+        if self.held_for_share.is_empty() {
             return;
         }
         for of_push in items.chunk_by(|one, other| one.push == other.push) {
@@ -412,7 +412,7 @@ impl Shares {
             for share in shares.iter() {
                 let is_settled =
                     of_push.iter().any(|it| it.outcome.state().is_some() && it.terminals.contains(share));
-                if let Some(reason) = self.held_in_place.get_mut(&(item.push, share))
+                if let Some(reason) = self.held_for_share.get_mut(&(item.push, share))
                     && matches!(reason, HoldReason::ReceiptFrom { edge, .. } if *edge == node)
                     && !is_settled
                 {
@@ -440,7 +440,7 @@ impl Shares {
     pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.holder(share, push) == Some(share)
             && matches!(
-                self.held_in_place.get(&(push, share)),
+                self.held_for_share.get(&(push, share)),
                 Some(
                     HoldReason::ReportedReceipt { .. }
                         | HoldReason::ReceiptFrom { .. }
@@ -459,14 +459,14 @@ impl Shares {
         member: TerminalNo,
     ) -> bool {
         self.turns.holder(share, push) == Some(share)
-            && matches!(self.held_in_place.get(&(push, share)), Some(HoldReason::Closing { .. }))
+            && matches!(self.held_for_share.get(&(push, share)), Some(HoldReason::Closing { .. }))
             && !records_exchanges(cx, member)
     }
 
     /// Gives a member's pushes back to their shares at once, without waiting for its receipts.
     pub(in crate::leader) fn member_gone(&mut self, no: TerminalNo) {
         self.leaving.remove(&no);
-        self.turns.gone(no);
+        self.turns.release_member(no);
     }
 
     pub(in crate::leader) fn members_gone(&mut self, roster: &Roster, nos: &TerminalSet) {
@@ -498,11 +498,11 @@ impl Shares {
         for (no, leaving) in over {
             self.leaving.remove(&no);
             self.settle_written(cx, roster, leaving, self.turns.held_with_qos_2(no));
-            self.turns.gone(no);
+            self.turns.release_member(no);
         }
-        self.held_in_place.retain(|(push, share), _| self.turns.holder(*share, *push) == Some(*share));
+        self.held_for_share.retain(|(push, share), _| self.turns.holder(*share, *push) == Some(*share));
         let over: Vec<_> =
-            self.held_in_place.extract_if(.., |_, it| it.until_ms() <= cx.now.mono_ms).collect();
+            self.held_for_share.extract_if(.., |_, it| it.until_ms() <= cx.now.mono_ms).collect();
         for ((push, share), reason) in over {
             if self.turns.holder(share, push) == Some(share) {
                 match reason {
@@ -584,8 +584,8 @@ impl Shares {
     pub(in crate::leader) fn member_closing(&mut self, cx: &Context, member: TerminalNo) {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         for (push, share) in self.unrecorded_qos_2_pushes(cx, member) {
-            self.turns.hold_in_place(share, push);
-            self.held_in_place.insert((push, share), HoldReason::Closing { until_ms });
+            self.turns.hold_for_share(share, push);
+            self.held_for_share.insert((push, share), HoldReason::Closing { until_ms });
         }
     }
 
@@ -626,7 +626,7 @@ impl Shares {
     /// Forgets the begun QoS 2 exchanges of disconnected members once the push is settled or the session has ended.
     pub(in crate::leader) fn check_disconnected_members(&mut self, cx: &mut Context) {
         self.check_found_begun(cx, |_| true);
-        for (member, held) in self.turns.absent() {
+        for (member, held) in self.turns.disconnected_holders() {
             if self.leaving.contains_key(&member) || self.turns.numbers().contains(member) {
                 continue;
             }

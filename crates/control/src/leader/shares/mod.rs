@@ -30,7 +30,7 @@ use cluster_proto::{
     },
 };
 use fabric_core::link::{
-    Handed, ShareTurns,
+    InFlightDeliveries, ShareTurns,
     shares::{Given, Want},
 };
 use tables::{OwedRow, effect::AcceptedPush};
@@ -56,7 +56,7 @@ pub(super) struct Shares {
     /// The members whose connection has ended, and whose last receipts may still arrive.
     leaving: BTreeMap<TerminalNo, members::Leaving>,
     /// The pushes that must not be assigned for now, by push and share. The share itself is recorded as their holder.
-    held_in_place: BTreeMap<(PushId, TerminalNo), members::HoldReason>,
+    held_for_share: BTreeMap<(PushId, TerminalNo), members::HoldReason>,
     /// The members that are assigned no pushes, each with the number of its UNSUBSCRIBE requests that are being
     /// committed.
     paused: BTreeMap<TerminalNo, u32>,
@@ -106,7 +106,7 @@ impl Shares {
 
     /// Records that every edge has reported what its members hold, so that earlier leaders' pushes can be assigned.
     pub(super) fn all_edges_reported(&mut self) {
-        self.turns.set_whole();
+        self.turns.all_edges_reported();
     }
 
     /// Makes every share read its pending pushes again from `push`, which was skipped and may still be pending.
@@ -115,7 +115,13 @@ impl Shares {
     }
 
     /// Assigns pending pushes to the members that have room for them. Called after every event.
-    pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, handed: &mut Handed, offer: Offer<'_>) {
+    pub(super) fn serve(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut InFlightDeliveries,
+        offer: Offer<'_>,
+    ) {
         for share in self.turns.take_ready() {
             self.serve_share(cx, roster, handed, offer, share);
             self.send_queued(cx, roster, share, PushId(0));
@@ -132,7 +138,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         offer: Offer<'_>,
         share: TerminalNo,
     ) {
@@ -145,7 +151,7 @@ impl Shares {
                 Want::Nothing => return,
                 Want::Again(push) => {
                     let before = PushId(push.0.saturating_sub(1));
-                    match cx.tables.owed(share, before, push, cx.now.wall_ms, 1).first() {
+                    match cx.tables.owed(share, before, push, cx.now.log_ms, 1).first() {
                         Some(row) if offer.withheld.awaited_by(row, share).is_none() => {
                             self.give(cx, roster, handed, share, row, true);
                         }
@@ -153,7 +159,7 @@ impl Shares {
                     }
                 }
                 Want::Page { after, max } => {
-                    let rows = cx.tables.owed(share, after, offer.upto, cx.now.wall_ms, max);
+                    let rows = cx.tables.owed(share, after, offer.upto, cx.now.log_ms, max);
                     let (mut is_last, mut upto) = (rows.len() < max, after);
                     let may_be_begun = cx.tables.is_any_begun(rows.iter().map(|row| row.head.id()), share);
                     found += rows.len();
@@ -168,7 +174,7 @@ impl Shares {
                         }
                         upto = row.head.id();
                     }
-                    self.turns.has_read(share, if is_last { offer.upto } else { upto }, is_last);
+                    self.turns.mark_read(share, if is_last { offer.upto } else { upto }, is_last);
                 }
             }
         }
@@ -180,7 +186,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         share: TerminalNo,
         row: &OwedRow,
         may_be_begun: bool,
@@ -207,7 +213,7 @@ impl Shares {
             let head = self.assign(cx, handed, &delivery);
             return self.unsent.of_link(cx, link).push(head, &message);
         }
-        self.turns.gave_large(given.member);
+        self.turns.shrink_window(given.member);
         self.send(cx, roster, handed, delivery, None);
     }
 
@@ -216,7 +222,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         push: &DirectPush,
         message: EncodedMessage<'_>,
     ) {
@@ -237,7 +243,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         push: &AcceptedPush,
         mut kept_by: BTreeSet<NodeId>,
     ) {
@@ -248,7 +254,7 @@ impl Shares {
             let is_new = node.is_some_and(|node| kept_by.insert(node));
             let message = is_new.then_some(&*push.message);
             if push.message.size() > BUNDLE_BYTES {
-                self.turns.gave_large(given.member);
+                self.turns.shrink_window(given.member);
             }
             self.send(cx, roster, handed, delivery(share, push.head, given), message);
         }
@@ -258,7 +264,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         mut delivery: SharedDelivery,
         message: Option<&Message>,
     ) {
@@ -278,7 +284,12 @@ impl Shares {
     }
 
     /// Numbers a delivery, and records it as in flight.
-    fn assign(&mut self, cx: &Context, handed: &mut Handed, delivery: &SharedDelivery) -> AssignedPush {
+    fn assign(
+        &mut self,
+        cx: &Context,
+        handed: &mut InFlightDeliveries,
+        delivery: &SharedDelivery,
+    ) -> AssignedPush {
         let SharedInFlight { push, share, .. } = delivery.to;
         handed.add_one(push, share);
         let assignment = self.last_assignment.map_or(Assignment::first_of(cx.term.number), Assignment::next);
@@ -391,7 +402,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
-        handed: &mut Handed,
+        handed: &mut InFlightDeliveries,
         node: NodeId,
         receipts: &Receipts,
     ) {

@@ -17,7 +17,7 @@ const BINDING: Binding = Binding { app: APP, edge: EDGE, epoch: EPOCH, live: fal
 struct Bench {
     cx: Context,
     roster: Roster,
-    handed: Handed,
+    handed: InFlightDeliveries,
     withheld: Withheld,
     log: Log,
 }
@@ -30,7 +30,8 @@ impl Bench {
         roster.edges.greet(&mut cx, process(LINK, 1));
         roster.edges.welcome(&mut cx, EDGE, LINK);
         roster.edges.restored(START, EDGE);
-        let mut bench = Self { cx, roster, handed: Handed::default(), withheld: Withheld::default(), log };
+        let mut bench =
+            Self { cx, roster, handed: InFlightDeliveries::default(), withheld: Withheld::default(), log };
         bench.apply(CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() });
         bench.commit_proposals();
         bench
@@ -77,13 +78,14 @@ fn tv(n: usize) -> TerminalId {
     terminal(&format!("tv-{n}"))
 }
 
-fn process(link: LinkId, life: u64) -> Process {
-    let hello = Hello { edge: EDGE, incarnation: Incarnation(life), addresses: NodeAddresses::default() };
+fn process(link: LinkId, incarnation: u64) -> Process {
+    let hello =
+        Hello { edge: EDGE, incarnation: Incarnation(incarnation), addresses: NodeAddresses::default() };
     Process { link, caller: Caller { level: Level::NEWEST, address: None }, hello, version: None }
 }
 
 fn after(ms: u64) -> Now {
-    Now { mono_ms: START.mono_ms + ms, wall_ms: START.wall_ms + ms }
+    Now { mono_ms: START.mono_ms + ms, log_ms: START.log_ms + ms }
 }
 
 fn bind_request(request: u64) -> BindRequest {
@@ -332,7 +334,7 @@ fn a_member_that_left_holds_its_push_while_its_receipts_may_come() {
 fn the_end_of_an_earlier_incarnation_does_not_end_the_current_one() {
     let mut b = Bench::new();
     let mut edges = Edges::new(&b.cx);
-    assert!(edges.greet(&mut b.cx, process(LINK, 2)), "a new life");
+    assert!(edges.greet(&mut b.cx, process(LINK, 2)), "a new incarnation");
     assert!(!edges.ended(EDGE, Incarnation(1)) && edges.on(LINK).is_some());
     assert!(edges.ended(EDGE, Incarnation(2)) && edges.on(LINK).is_none());
     assert!(matches!(b.cx.out.take()[..], [Action::Propose(..)]));

@@ -145,7 +145,7 @@ fn a_deleted_terminal_is_disconnected_and_its_late_receipts_are_ignored() {
     assert_eq!(answer.try_recv(), Ok(1));
     // An old credential is refused, even after the id is registered again.
     w.register(&["tv-1"]);
-    let old = Bind { credential_issued_at: w.now.wall_ms / 1_000, no: Some(nos[0]), ..w.bind("tv-1") };
+    let old = Bind { credential_issued_at: w.now.log_ms / 1_000, no: Some(nos[0]), ..w.bind("tv-1") };
     w.request(a, SessionRequestBody::Bind(old));
     assert!(matches!(w.reply(a), SessionReplyBody::Refused(RefuseReason::Deleted)));
 }
@@ -240,13 +240,13 @@ fn a_connected_terminal_is_recorded_as_seen_once_a_day() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);
     // Advance to the day after the registration.
-    w.now.wall_ms += 24 * 3_600 * 1_000;
+    w.now.log_ms += 24 * 3_600 * 1_000;
     let a = w.link_edge(1);
     let client = w.connect(a, w.bind("tv-1"));
     w.online(a, "guest");
     let all = || nos.iter().copied().collect::<TerminalSet>();
-    let seen = |w: &World| w.tables.last_seen(&all(), w.now.wall_ms);
-    let today = |w: &World| (w.now.wall_ms / (24 * 3_600 * 1_000)) as u32;
+    let seen = |w: &World| w.tables.last_seen(&all(), w.now.log_ms);
+    let today = |w: &World| (w.now.log_ms / (24 * 3_600 * 1_000)) as u32;
     let yesterday = today(&w) - 1;
     assert_eq!(seen(&w), [(nos[0], yesterday), (nos[1], yesterday)].into());
     w.pass(61_000);
@@ -257,7 +257,7 @@ fn a_connected_terminal_is_recorded_as_seen_once_a_day() {
     w.pass(61_000);
     assert_eq!(w.tables.command_index(), index, "it is recorded for today");
     // A terminal that is connected when a day begins counts as seen on that day.
-    w.now.wall_ms += 24 * 3_600 * 1_000;
+    w.now.log_ms += 24 * 3_600 * 1_000;
     w.pass(200);
     w.pass(61_000);
     assert_eq!(seen(&w)[&nos[0]], today(&w));

@@ -115,7 +115,7 @@ fn one_tick_removes_all_retained_messages_that_are_due() {
 fn one_tick_releases_all_scheduled_pushes_that_are_due() {
     let mut w = World::new();
     w.register(&["tv"]);
-    let release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
+    let release = Some(ReleasePlan { not_before_ms: w.now.log_ms + 1_000, pace: Pace::AtOnce });
     for _ in 0..100 {
         let options = PushOptions { release: release.clone(), ..PushOptions::default() };
         w.apply(CommandBody::AcceptPush(AcceptPush {
@@ -217,7 +217,7 @@ fn an_outage_does_not_count_as_overdue() {
     let mut w = World::new();
     w.register(&["tv"]);
     w.push_to(&["tv"]);
-    w.now.wall_ms += 110 * 86_400_000;
+    w.now.log_ms += 110 * 86_400_000;
     w.commits = false;
     w.change_leader();
     assert_eq!(overdue(&mut w), []);

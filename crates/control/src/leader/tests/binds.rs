@@ -103,7 +103,7 @@ fn terminals_of_a_lost_edge_that_connect_elsewhere_are_bound_some_in_each_turn()
     let mut bound = Vec::new();
     let mut has_more = true;
     while has_more {
-        has_more = w.leader.advance_binds(w.now);
+        has_more = w.leader.advance_queued_work(w.now);
         let actions = w.leader.take_actions();
         bound.push(actions.iter().filter(|action| matches!(action, Action::Session(..))).count());
     }
@@ -578,7 +578,7 @@ fn a_leader_without_a_quorum_accepts_a_clean_session_only_after_a_commit() {
     w.register(&["tv-1"]);
     let link = w.link_edge(1);
     w.commits = false;
-    w.leader.set_cut_off(true);
+    w.leader.set_quorum_lost(true);
     w.bind_request(link, "tv-1", 0);
     assert!(w.bound(link).is_none(), "a successor may have created a session, or revoked the credential");
     w.commit_held();

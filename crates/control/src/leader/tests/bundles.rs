@@ -125,7 +125,7 @@ fn a_new_leader_refuses_exactly_the_messages_that_the_old_one_or_apply_refused()
     assert_eq!(results(&w.take(from)), first);
     w.apply(limit(0));
     w.change_leader();
-    assert!(w.tables.edge_answered(NodeId(1)).contains(&(Lane::Publish, 0)), "the edge must resend it");
+    assert!(w.tables.succeeded_upto(NodeId(1)).contains(&(Lane::Publish, 0)), "the edge must resend it");
     let link = w.relink(1, Vec::new(), Vec::new());
     publish(&mut w, link, 1, &messages);
     assert_eq!(results(&w.take(link)), [ACCEPTED, REFUSED, ACCEPTED, REFUSED]);

@@ -34,7 +34,10 @@ fn the_newest_push_replaces_what_is_not_in_flight_at_once_and_what_is_by_the_edg
     w.receipt(a, 1, old, nos[0], Outcome::NotWritten);
     assert!(w.state_has(old, State::Collapsed, nos[0]));
     assert!(w.state_has(new, State::Pending, nos[0]));
-    assert_eq!((w.tables.collapses(9), w.tables.collapsing_after(PushId(0), 9)), (Vec::new(), Vec::new()));
+    assert_eq!(
+        (w.tables.pushes_with_older_to_replace(9), w.tables.collapsing_after(PushId(0), 9)),
+        (Vec::new(), Vec::new())
+    );
 }
 
 #[test]
@@ -185,7 +188,7 @@ fn a_scheduled_push_outlasts_a_later_one_and_replaces_it_at_its_time() {
     let a = w.link_edge(1);
     w.online(a, "tv-1");
     let CommandBody::AcceptPush(mut push) = keyed(&["tv-1", "tv-2"]) else { unreachable!() };
-    push.options.release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
+    push.options.release = Some(ReleasePlan { not_before_ms: w.now.log_ms + 1_000, pace: Pace::AtOnce });
     w.apply(CommandBody::AcceptPush(push));
     let scheduled = w.tables.applied().last_push;
     let immediate = push_keyed(&mut w, &["tv-1", "tv-2"]);

@@ -148,7 +148,7 @@ fn quiet_hours_hold_a_push_only_for_the_quiet_terminal_and_until_it_rewinds() {
     assert_eq!(frames(&mut w, link), [[(1, 2), (2, 1), (2, 2), (3, 2)]]);
     assert_eq!(holders(&w, 1), [2]);
 
-    w.now.wall_ms = MORNING_MS;
+    w.now.log_ms = MORNING_MS;
     push_bundle(&mut w, vec![to(&["a", "b"])]);
     assert_eq!(frames(&mut w, link), [[(4, 2)]]);
     w.pass(TICK_MS);

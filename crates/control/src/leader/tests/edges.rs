@@ -126,10 +126,10 @@ fn an_edge_that_says_nothing_is_unlinked_and_then_ended_without_waiting_for_its_
 fn a_leader_that_is_cut_off_ends_no_edge_and_waits_for_all_when_a_majority_is_back() {
     let mut w = World::new();
     let a = w.link_edge(1);
-    w.leader.set_cut_off(true);
+    w.leader.set_quorum_lost(true);
     w.event(Event::LinkClosed(a));
     (0..300).for_each(|_| w.pass(TICK_MS));
-    w.leader.set_cut_off(false);
+    w.leader.set_quorum_lost(false);
     let back = w.now.mono_ms;
     while w.leader.roster.edges.get(NodeId(1)).is_some() {
         w.pass(TICK_MS);
@@ -142,7 +142,7 @@ fn an_edge_is_not_silent_while_its_heartbeats_may_wait_behind_queued_frames() {
     let mut w = World::new();
     let link = w.link_edge(1);
     for _ in 0..2 * EDGE_SILENT_MS / TICK_MS {
-        w.leader.frames_wait(w.now);
+        w.leader.restart_silence_timers(w.now);
         w.pass(TICK_MS);
     }
     assert!(w.leader.roster.edges.node_of(link).is_some());

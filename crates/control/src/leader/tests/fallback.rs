@@ -36,7 +36,7 @@ fn a_receipt_that_an_edge_kept_during_a_failover_of_any_length_prevents_the_hand
     for outage_ms in [0, 61_000] {
         let (mut w, push, nos) = world();
         w.now.mono_ms += outage_ms;
-        w.now.wall_ms += outage_ms;
+        w.now.log_ms += outage_ms;
         w.change_leader();
         w.pass(3_000);
         let link = w.relink(1, Vec::new(), Vec::new());

@@ -174,14 +174,14 @@ fn long_lists_of_ids_use_up_the_rate_sooner() {
 #[test]
 fn a_terminal_that_uses_only_its_inbox_counts_as_seen() {
     let (mut w, no) = world();
-    w.now.wall_ms += 3 * 24 * 3_600_000;
+    w.now.log_ms += 3 * 24 * 3_600_000;
     w.pass(200);
     for notice in notices(&w, fetch(no)) {
         w.event(Event::Ask(notice));
     }
     w.pass(61_000);
-    let last_seen = w.tables.last_seen(&TerminalSet::one(no), w.now.wall_ms);
-    assert_eq!(last_seen[&no], w.tables.day(w.now.wall_ms));
+    let last_seen = w.tables.last_seen(&TerminalSet::one(no), w.now.log_ms);
+    assert_eq!(last_seen[&no], w.tables.day(w.now.log_ms));
 }
 
 #[test]
@@ -197,9 +197,9 @@ fn during_quiet_hours_the_inbox_has_only_urgent_pushes() {
     let [ordinary, urgent] = [false, true].map(|urgent| quiet_hours::push_to_all(&mut w, urgent));
     quiet_hours::begin_night(&mut w);
     for (now_ms, expected) in
-        [(START.wall_ms, vec![urgent]), (quiet_hours::MORNING_MS, vec![urgent, ordinary])]
+        [(START.log_ms, vec![urgent]), (quiet_hours::MORNING_MS, vec![urgent, ordinary])]
     {
-        w.now.wall_ms = now_ms;
+        w.now.log_ms = now_ms;
         assert!(
             matches!(plan(&w, fetch(no)), InboxPlan::Commit(WakeChange::Fetch(_, ids), _) if ids == expected)
         );
@@ -221,7 +221,7 @@ fn the_inbox_leaves_out_a_held_push_after_an_opt_out() {
     let (mut w, no) = world();
     quiet_hours::begin_night(&mut w);
     let [_, order, forced] = quiet_hours::push_and_opt_out(&mut w, no);
-    w.now.wall_ms = quiet_hours::MORNING_MS;
+    w.now.log_ms = quiet_hours::MORNING_MS;
     assert!(
         matches!(plan(&w, fetch(no)), InboxPlan::Commit(WakeChange::Fetch(_, ids), _) if ids == [order, forced])
     );
@@ -240,7 +240,7 @@ fn from_level_9_an_opt_out_that_is_committed_during_a_fetch_stops_the_push() {
         let InboxReply::Page(page) = commit(&mut w, planned) else { panic!("no page") };
         let returned: Vec<_> = page.pushes.iter().map(|push| push.id).collect();
 
-        let waves = declined_waves(&w.tables, no, w.now.wall_ms);
+        let waves = declined_waves(&w.tables, no, w.now.log_ms);
         w.event(Event::Ask(Question::DeclinedAtInbox(no, waves)));
         if level == Level::V0_4 {
             assert_eq!(returned, [order, forced]);
@@ -289,7 +289,7 @@ fn a_fetch_in_the_morning_settles_a_held_push_as_opted_out() {
     let (mut w, no) = world();
     quiet_hours::begin_night(&mut w);
     let [sale, order, _] = quiet_hours::push_and_opt_out(&mut w, no);
-    assert!(declined_waves(&w.tables, no, w.now.wall_ms).is_empty());
+    assert!(declined_waves(&w.tables, no, w.now.log_ms).is_empty());
     let waves = declined_waves(&w.tables, no, quiet_hours::MORNING_MS);
     w.event(Event::Ask(Question::DeclinedAtInbox(no, waves)));
     assert!(w.state_has(sale, State::Dropped(DropReason::OptedOut), no));

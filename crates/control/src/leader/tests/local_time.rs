@@ -18,7 +18,7 @@ fn expiry_in_one_zone_leaves_the_push_in_flight_in_another() {
     let link = w.link_edge(1);
     w.online(link, "utc");
     let groups = [("Asia/Tokyo", 1_000), ("UTC", 6_000)].map(|(zone, in_ms)| ZoneGroup {
-        at_ms: w.now.wall_ms + in_ms,
+        at_ms: w.now.log_ms + in_ms,
         is_skipped: false,
         zones: vec![ZoneHash::of(zone)],
     });

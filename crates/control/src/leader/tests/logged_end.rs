@@ -15,7 +15,7 @@ fn a_takeover_neither_times_out_nor_publishes_the_will_before_the_old_connection
     w.unbound(&old, 0, Vec::new());
     // A takeover without a will waits for 2 s.
     for _ in 0..3_000 / TICK_MS {
-        w.leader.frames_wait(w.now);
+        w.leader.restart_silence_timers(w.now);
         w.pass(TICK_MS);
     }
     assert!(w.bound(b).is_none(), "the old edge may have read a DISCONNECT");

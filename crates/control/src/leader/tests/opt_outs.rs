@@ -188,7 +188,7 @@ fn an_opt_out_withdraws_a_long_queue_in_steps_and_in_order() {
     w.online(link, "phone");
     let pushes: Vec<_> = (0..300).map(|_| push_to_all(&mut w, false)).collect();
     w.commit(Command::own(opt_out_of_all()));
-    assert!(w.leader.advance_binds(w.now), "more steps follow");
+    assert!(w.leader.advance_queued_work(w.now), "more steps follow");
     w.run();
     let expected: Vec<_> = pushes.into_iter().rev().map(|push| (push, TerminalSet::one(no))).collect();
     assert_eq!(withdrawals(&w.take(link)), expected);

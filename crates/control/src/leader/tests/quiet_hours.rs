@@ -86,8 +86,8 @@ fn with_phone() -> (World, Client) {
 }
 
 /// Moves only the wall clock, so that no link times out.
-fn tick_at(w: &mut World, wall_ms: u64) {
-    w.now.wall_ms = wall_ms - TICK_MS;
+fn tick_at(w: &mut World, log_ms: u64) {
+    w.now.log_ms = log_ms - TICK_MS;
     w.pass(TICK_MS);
 }
 
@@ -126,7 +126,7 @@ fn held_pushes_come_before_those_of_the_morning_even_if_a_pull_crosses_the_rewin
     let held = push_to_all(&mut w, false);
     tick_at(&mut w, MORNING_MS - 1);
     assert_eq!(rewound(&mut w, phone.link), 0);
-    w.now.wall_ms = MORNING_MS;
+    w.now.log_ms = MORNING_MS;
     let next = push_to_all(&mut w, false);
     assert!(dispatched(&mut w, phone.link).is_empty());
     tick_at(&mut w, MORNING_MS);
@@ -163,7 +163,7 @@ fn a_new_leader_finds_what_the_last_one_held() {
         let (mut w, mut phone) = with_phone();
         begin_night(&mut w);
         let held = push_to_all(&mut w, false);
-        w.now.wall_ms = MORNING_MS - u64::from(!is_morning);
+        w.now.log_ms = MORNING_MS - u64::from(!is_morning);
         w.change_leader();
         phone.link = w.relink(1, vec![phone.report(held, live)], Vec::new());
         assert_eq!((rewound(&mut w, phone.link), w.leader.handed.deliveries()), (1, 0));
@@ -235,7 +235,7 @@ fn a_fallback_waits_until_the_push_has_had_its_time_in_the_morning() {
         w.tables.applied().last_push
     });
     let handed_over_at = |w: &mut World, minute| {
-        w.pass(minute * MINUTE_MS - w.now.wall_ms);
+        w.pass(minute * MINUTE_MS - w.now.log_ms);
         [ordinary, urgent].map(|push| w.tables.handed_over(push).len())
     };
     assert_eq!(handed_over_at(&mut w, 30), [1, 3]);

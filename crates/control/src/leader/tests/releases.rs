@@ -46,7 +46,7 @@ fn a_scheduled_push_is_handed_out_at_its_time_and_not_before() {
     let nos = w.register(&IDS);
     let a = w.link_edge(1);
     w.online(a, "tv-1");
-    let at_ms = w.now.wall_ms + 5_000;
+    let at_ms = w.now.log_ms + 5_000;
     let push = push(&mut w, planned(ReleasePlan { not_before_ms: at_ms, pace: Pace::AtOnce }));
     w.pass(4_000);
     assert!(deliveries(&w.take(a)).is_empty());
@@ -71,14 +71,14 @@ fn the_order_is_that_of_the_release() {
     let nos = w.register(&IDS);
     let a = w.link_edge(1);
     w.online(a, "tv-1");
-    let at_ms = w.now.wall_ms + 1_000;
+    let at_ms = w.now.log_ms + 1_000;
     push(&mut w, planned(ReleasePlan { not_before_ms: at_ms, pace: Pace::AtOnce }));
     let meanwhile = w.push_to(&["tv-1"]);
     w.pass(1_000);
     let ids: Vec<_> = deliveries(&w.take(a)).iter().map(|delivery| delivery.push).collect();
     assert_eq!((ids.len(), ids[0]), (2, meanwhile));
     assert!(ids[1] > meanwhile);
-    let owed = w.tables.owed(nos[0], PushId(0), ids[1], w.now.wall_ms, 10);
+    let owed = w.tables.owed(nos[0], PushId(0), ids[1], w.now.log_ms, 10);
     assert_eq!(owed.iter().map(|row| row.head.id()).collect::<Vec<_>>(), ids);
 }
 
@@ -105,7 +105,7 @@ fn a_recall_between_a_release_and_its_hint_hands_out_nothing() {
     let nos = w.register(&IDS);
     let a = w.link_edge(1);
     w.online(a, "tv-1");
-    let at_ms = w.now.wall_ms + 1_000;
+    let at_ms = w.now.log_ms + 1_000;
     let push = push(&mut w, planned(ReleasePlan { not_before_ms: at_ms, pace: Pace::AtOnce }));
     w.commits = false;
     w.pass(1_000);
@@ -269,7 +269,7 @@ fn to_aliases(count: usize) -> AcceptPush {
 fn schedule(w: &mut World, app: AppId, aliases: usize) -> PushId {
     let mut accept = to_aliases(aliases);
     accept.message.app = app;
-    accept.options.release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
+    accept.options.release = Some(ReleasePlan { not_before_ms: w.now.log_ms + 1_000, pace: Pace::AtOnce });
     push(w, CommandBody::accept_push(accept, vec![AcceptOption::LateAudience]))
 }
 
@@ -350,7 +350,7 @@ fn at_local_time(w: &mut World, aliases: usize) -> PushId {
     let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
     w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
     let group =
-        ZoneGroup { at_ms: w.now.wall_ms + 1_000, is_skipped: false, zones: vec![ZoneHash::of("UTC")] };
+        ZoneGroup { at_ms: w.now.log_ms + 1_000, is_skipped: false, zones: vec![ZoneHash::of("UTC")] };
     let options = vec![
         AcceptOption::LateAudience,
         AcceptOption::AtLocal(LocalTime { text: String::new(), if_past: IfPast::Send, groups: vec![group] }),

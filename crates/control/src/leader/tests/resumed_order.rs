@@ -35,7 +35,7 @@ fn the_exchange_of_a_purged_urgent_push_ends_and_brings_no_ordinary_push_with_qo
     begin_and_leave(&mut w, &client, urgent);
     w.pass(11_000);
     w.apply(CommandBody::ExpirePushes { pushes: vec![(urgent, TerminalSet::new())] });
-    w.apply(CommandBody::PurgePushes { settled_before_ms: w.now.wall_ms + 1_000, limit: 256 });
+    w.apply(CommandBody::PurgePushes { settled_before_ms: w.now.log_ms + 1_000, limit: 256 });
     assert!(w.tables.push(urgent).is_none());
     assert_eq!(resumed(&mut w, link), [(urgent, OutboundStage::Received)]);
 }
@@ -57,6 +57,6 @@ fn a_qos_2_push_that_was_overtaken_in_quiet_hours_is_not_resumed_with_qos_1_nor_
     let message = w.tables.applied().last_push;
     assert!(!w.tables.obeys_quiet_hours(message));
     begin_and_leave(&mut w, &client, message);
-    w.now.wall_ms = MORNING_MS;
+    w.now.log_ms = MORNING_MS;
     assert_eq!(resumed(&mut w, link), [(message, OutboundStage::Begun)]);
 }

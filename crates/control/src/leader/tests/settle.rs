@@ -240,7 +240,7 @@ fn a_qos_0_push_that_runs_out_during_a_failover_is_dropped_for_an_offline_termin
     w.link_edge(1);
     w.commit_unseen(Command::own(CommandBody::AcceptPush(accept(terminals(&["tv-1"]), Qos::AtMostOnce))));
     let push = w.tables.applied().last_push;
-    w.now.wall_ms += 11_000;
+    w.now.log_ms += 11_000;
     w.change_leader();
     w.relink(1, Vec::new(), Vec::new());
     w.pass(1_000);

@@ -69,7 +69,7 @@ fn assert_served_during_burst(queue: Queue) {
     w.commits = false;
     w.pass(2_000);
     let due = |w: &World| {
-        w.tables.apps_due(queue, w.now.wall_ms, &mut Default::default()).expect("the queue is indexed")
+        w.tables.apps_due(queue, w.now.log_ms, &mut Default::default()).expect("the queue is indexed")
     };
     assert_eq!(due(&w), [APP, other]);
     commit_held_until(&mut w, |w| due(w).len() < 2);

@@ -64,7 +64,7 @@ fn a_push_ends_as_sent_if_a_takeover_has_stopped_waiting_for_its_edge() {
     let other = w.link_edge(2);
     w.request(other, SessionRequestBody::Bind(w.bind("tv-1")));
     for _ in 0..=2_000 / TICK_MS {
-        w.leader.frames_wait(w.now);
+        w.leader.restart_silence_timers(w.now);
         w.pass(TICK_MS);
     }
     assert!(w.bound(other).is_some());
@@ -75,7 +75,7 @@ fn a_push_ends_as_sent_if_a_takeover_has_stopped_waiting_for_its_edge() {
 fn a_credential_that_is_newer_than_the_log_is_admitted_only_through_the_log() {
     let (mut w, link, ..) = in_flight();
     w.commits = false;
-    let credential_issued_at = w.now.wall_ms / 1_000 + 1;
+    let credential_issued_at = w.now.log_ms / 1_000 + 1;
     w.request(link, SessionRequestBody::Bind(Bind { credential_issued_at, ..w.bind("tv-2") }));
     assert!(w.bound(link).is_none(), "a deposed leader would hand it the previous user's push");
     w.commit_held();

@@ -223,7 +223,7 @@ fn a_connection_is_not_bound_to_a_session_that_a_sign_out_is_ending_in_steps() {
 #[test]
 fn a_credential_whose_terminal_is_deleted_while_it_connects_leaves_no_session() {
     let (mut w, link) = used_by_ada();
-    let bind = Bind { credential_issued_at: w.now.wall_ms / 1_000, ..w.persistent("box") };
+    let bind = Bind { credential_issued_at: w.now.log_ms / 1_000, ..w.persistent("box") };
     let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(BOX) };
     assert!(matches!(bind_across(&mut w, link, bind, delete), SessionReplyBody::Refused(_)));
     assert_eq!(w.tables.terminal_no(APP, &terminal("box")), None);

@@ -18,7 +18,7 @@ use tables::{Effect, EntryPosition, StateMachine};
 use super::*;
 
 pub(super) const APP: AppId = AppId::DEFAULT;
-pub(super) const START: Now = Now { mono_ms: 1_000, wall_ms: 1_000_000 };
+pub(super) const START: Now = Now { mono_ms: 1_000, log_ms: 1_000_000 };
 pub(super) const SETTINGS: Settings = Settings {
     ttl_max_ms: 600_000,
     retention_ms: 60_000,
@@ -45,7 +45,7 @@ impl Log {
 
     pub(super) fn commit(&mut self, term: u64, now: Now, command: Command) -> (Applied, Vec<Effect>) {
         self.index += 1;
-        let batch = CommandBatch { at_ms: now.wall_ms, commands: vec![command] };
+        let batch = CommandBatch { at_ms: now.log_ms, commands: vec![command] };
         let position = EntryPosition { term, index: self.index };
         let mut effects = Vec::new();
         let mut applied =
@@ -173,7 +173,7 @@ impl World {
     /// Carries out the leader's actions until it is idle.
     pub(super) fn run(&mut self) {
         loop {
-            let has_more = self.leader.advance_binds(self.now);
+            let has_more = self.leader.advance_queued_work(self.now);
             let actions = self.leader.take_actions();
             if actions.is_empty() && !has_more {
                 return;
@@ -217,7 +217,7 @@ impl World {
                     }
                     Action::Propose(token, command) => self.held.push((token, *command)),
                     Action::ProposeResolved(token, push, body) => {
-                        let body = self.tables.with_late_audience(push, self.now.wall_ms, *body);
+                        let body = self.tables.with_late_audience(push, self.now.log_ms, *body);
                         let applied = self.commit(Command::own(body));
                         self.leader.handle(self.now, Event::Applied(token, Ok(applied)));
                     }
@@ -265,7 +265,7 @@ impl World {
 
     pub(super) fn pass(&mut self, ms: u64) {
         self.now.mono_ms += ms;
-        self.now.wall_ms += ms;
+        self.now.log_ms += ms;
         self.event(Event::Tick);
     }
 

@@ -21,7 +21,7 @@ use self::{
     values::Values,
 };
 use super::{bindings::Bindings, context::Context, link::Link};
-use crate::messages::{ShownList, ToShard};
+use crate::messages::{ShownPushIds, ToShard};
 
 /// The maximum number of unanswered lookups of each kind. The leader serves them on its own thread.
 const UNDER_WAY_MAX: usize = 4;
@@ -38,9 +38,9 @@ pub(super) struct Lookups {
     pub(super) profiles: Profiles,
     pub(super) values: Values,
     /// The unsent requests of terminals to check whether the pushes that they display are recalled.
-    shown: Queue<ShownList>,
+    shown: Queue<ShownPushIds>,
     /// The batches of unanswered lookups, in the order in which the leader responds.
-    shown_under_way: VecDeque<Vec<ShownList>>,
+    shown_under_way: VecDeque<Vec<ShownPushIds>>,
     /// Set once a client has asked for metadata.
     watch: Option<RecallWatch>,
 }
@@ -52,7 +52,7 @@ struct RecallWatch {
     is_requested: bool,
 }
 
-impl Request for ShownList {
+impl Request for ShownPushIds {
     fn sender(&self) -> (AppId, TerminalNo) {
         (self.app, self.no)
     }
@@ -83,8 +83,8 @@ impl Lookups {
         shards.push(shard);
     }
 
-    pub(super) fn check_shown(&mut self, cx: &mut Context, list: ShownList) {
-        let ShownList { conn, request, .. } = list;
+    pub(super) fn check_shown(&mut self, cx: &mut Context, list: ShownPushIds) {
+        let ShownPushIds { conn, request, .. } = list;
         if !self.shown.admit(cx.now_ms, list) && request.is_some() {
             cx.respond(conn, ToShard::ShownChecked(conn, request, Err(RefuseReason::Quota)));
         }
@@ -140,7 +140,7 @@ impl Lookups {
             LookupReply::Values(all) => self.values.handle_reply(cx, all),
             LookupReply::Shown(all) => {
                 let lists = self.shown_under_way.pop_front().unwrap_or_default();
-                for (ShownList { conn, request, .. }, recalls) in lists.into_iter().zip(all) {
+                for (ShownPushIds { conn, request, .. }, recalls) in lists.into_iter().zip(all) {
                     cx.respond(conn, ToShard::ShownChecked(conn, request, Ok(recalls)));
                 }
             }

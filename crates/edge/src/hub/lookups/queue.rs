@@ -97,16 +97,16 @@ mod tests {
     use cluster_proto::{PushId, link::INBOX_IDS_MAX};
 
     use super::*;
-    use crate::messages::{ConnId, ShownList};
+    use crate::messages::{ConnId, ShownPushIds};
 
-    fn list(app: u32, no: u32) -> ShownList {
+    fn list(app: u32, no: u32) -> ShownPushIds {
         let (conn, pushes) = (ConnId { shard: 0, slot: 0, serial: 0 }, vec![PushId(1); INBOX_IDS_MAX]);
-        ShownList { conn, request: None, app: AppId(app), no: TerminalNo(no), pushes }
+        ShownPushIds { conn, request: None, app: AppId(app), no: TerminalNo(no), pushes }
     }
 
     #[test]
     fn a_terminal_gets_its_burst_and_then_its_rate_and_is_forgotten_when_idle() {
-        let mut queue = Queue::<ShownList>::default();
+        let mut queue = Queue::<ShownPushIds>::default();
         let mut flood = |no, ms| (0..100).filter(|_| queue.admit(EdgeMs(ms), list(1, no))).count() as u64;
         assert_eq!(
             [flood(1, 0), flood(1, 1_000), flood(2, 60_000)],
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_app_with_a_full_queue_delays_another_by_one_lookup() {
-        let mut queue = Queue::<ShownList>::default();
+        let mut queue = Queue::<ShownPushIds>::default();
         assert_eq!((1..).take_while(|no| queue.admit(EdgeMs(0), list(1, *no))).count(), QUEUED_PER_APP_MAX);
         assert!(queue.admit(EdgeMs(0), list(2, 0)));
         let batches = [(); 3].map(|()| queue.next_batch().map(|batch| (batch[0].app.0, batch.len())));

@@ -11,16 +11,16 @@ impl EdgeLink {
 
     /// Returns the number for the next incarnation. This is `wall_ms`, unless an earlier incarnation began
     /// while the clock was ahead: the result exceeds every incarnation that this edge knows of.
-    pub fn next_life(&self, wall_ms: u64) -> Incarnation {
-        Incarnation(wall_ms.max(self.options.incarnation.max(self.last_life).0 + 1))
+    pub fn next_incarnation(&self, wall_ms: u64) -> Incarnation {
+        Incarnation(wall_ms.max(self.options.incarnation.max(self.last_incarnation).0 + 1))
     }
 
     /// Starts `incarnation`, and discards the commands of the old one that have had no response. Call this in
-    /// response to [`super::EdgeOutput::StartNewLife`], once every connection is closed.
-    pub fn start_new_life(&mut self, now_ms: EdgeMs, incarnation: Incarnation) {
+    /// response to [`super::EdgeOutput::StartIncarnation`], once every connection is closed.
+    pub fn start_incarnation(&mut self, now_ms: EdgeMs, incarnation: Incarnation) {
         self.options.incarnation = incarnation;
         self.was_welcomed = false;
-        self.is_first_life = false;
+        self.is_first_incarnation = false;
         self.publishes = Lane::new(self.options.publishes_max);
         self.outbox = Outbox::default();
         self.requests = Requests::new(self.options.requests_max);
@@ -39,7 +39,7 @@ impl EdgeLink {
     /// The edge does this at most once per process. Otherwise it could restart forever, because a leader also
     /// sends `WelcomeBack` when the edge has merely missed its `Welcome`.
     pub(super) fn welcome_back(&mut self, now_ms: EdgeMs, welcome: Welcome) {
-        if self.is_first_life && !self.was_welcomed {
+        if self.is_first_incarnation && !self.was_welcomed {
             let reason = "an earlier process of this edge may have used the same incarnation".to_owned();
             return self.refused(now_ms, reason, true);
         }

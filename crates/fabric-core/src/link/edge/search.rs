@@ -73,9 +73,9 @@ impl EdgeLink {
         }
         self.state = EdgeState::Searching;
         if incarnation_over {
-            // Nothing is dialled before `start_new_life`, because the old incarnation must not reach a leader again.
+            // Nothing is dialled before `start_incarnation`, because the old incarnation must not reach a leader again.
             self.deadline_ms = EdgeMs::NEVER;
-            self.outputs.push_back(EdgeOutput::StartNewLife { reason });
+            self.outputs.push_back(EdgeOutput::StartIncarnation { reason });
         } else {
             self.deadline_ms = now_ms + REFUSED_PAUSE_MS;
             self.outputs.push_back(EdgeOutput::Refused { reason });

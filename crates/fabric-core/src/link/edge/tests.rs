@@ -338,9 +338,10 @@ fn what_was_applied_before_the_leader_changed_is_answered_and_not_sent_again() {
     go_live(&mut link, EdgeMs(2_000), vec![(LaneName::Publish, 1), (LaneName::Session, 1)]);
     let outputs = drain(&mut link);
     assert!(outputs.contains(&EdgeOutput::PublishAnswered { seq: 1, result: None }));
-    assert!(
-        outputs.contains(&EdgeOutput::SessionAnswered { request: covered, answer: SessionAnswer::Covered })
-    );
+    assert!(outputs.contains(&EdgeOutput::SessionAnswered {
+        request: covered,
+        answer: SessionAnswer::AlreadyCommitted
+    }));
     let resent: Vec<u64> = outputs
         .iter()
         .filter_map(|o| if let EdgeOutput::Publish(p) = o { Some(p.seq) } else { None })

@@ -68,7 +68,7 @@ impl ShareTurns {
     }
 
     /// Shrinks the window of a member that was given a large message, so that its edge does not queue many of them.
-    pub fn gave_large(&mut self, member: TerminalNo) {
+    pub fn shrink_window(&mut self, member: TerminalNo) {
         if let Some(m) = self.members.get_mut(&member) {
             m.window.limit_pace();
             self.update_open(member);

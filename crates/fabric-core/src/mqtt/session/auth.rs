@@ -49,7 +49,7 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    pub fn close_void(&mut self, denial: Denial, out: &mut Vec<Action<M>>) {
+    pub fn close_revoked(&mut self, denial: Denial, out: &mut Vec<Action<M>>) {
         self.end_with(CloseCause::Unbound(UnbindReason::Revoked), Farewell::because(denial.text()), out);
     }
 

@@ -27,7 +27,7 @@ impl<M: MessageHandle> Session<M> {
         let Some(shared) = queued.shared else { return live.take_pushes(cx, at, iter::once(queued), out) };
         let push = queued.head.id();
         if !live.deliveries.push_shared(live.waiting(queued)) {
-            push_receipt(push, Some(shared.share), shared.returned(), out);
+            push_receipt(push, Some(shared.share), shared.not_written_outcome(), out);
         }
         live.flush(cx, at, out);
     }
@@ -230,12 +230,12 @@ impl<M: MessageHandle> Session<M> {
     /// Returns whether a message without status must be passed to [`Self::queue_untracked`] instead of being
     /// written now. `after` is the last push that it must not overtake. A message with the RETAIN flag is
     /// also queued if the connection is full, because dropping it could lose the last value of its topic.
-    pub fn holds_back(&self, at: Moment, message: &Message, after: PushId) -> bool {
+    pub fn must_queue(&self, at: Moment, message: &Message, after: PushId) -> bool {
         self.live().is_some_and(|live| {
             (message.retain && at.room == 0)
                 || live.is_subscribing_to(&message.topic)
                 || live.expects_retained(message)
-                || live.deliveries.holds_back(after, live.no.is_some())
+                || live.deliveries.must_queue(after, live.no.is_some())
         })
     }
 

@@ -294,7 +294,7 @@ impl<M: MessageHandle> Live<M> {
                 // It does not if an earlier connection may already have written the push.
                 let is_resumed =
                     recorded && self.deliveries.window.get_mut(given).is_some_and(|entry| entry.resumed);
-                let returned = shared.filter(|_| is_refused && !is_resumed).map(Shared::returned);
+                let returned = shared.filter(|_| is_refused && !is_resumed).map(Shared::not_written_outcome);
                 if recorded {
                     self.end_exchange(given, out);
                 } else if given != 0 {

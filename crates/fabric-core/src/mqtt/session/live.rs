@@ -25,7 +25,7 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// The maximum number of uncommitted messages after [`super::Session::hurry`], which reads a closing
+/// The maximum number of uncommitted messages after [`super::Session::stop_deferring`], which reads a closing
 /// connection beyond its Receive Maximum. This is half of the edge's limit for all its connections.
 const LAST_MESSAGES_MAX: usize = 32 * 1024;
 /// Like `LAST_MESSAGES_MAX`, for unfinished QoS 1 and 2 exchanges. The limit is lower, because each new
@@ -57,8 +57,8 @@ pub(super) struct Live<M> {
     /// A packet that waits for the responses to earlier ones: see [`super::order`]. Nothing is read
     /// meanwhile.
     pub(super) deferred: Option<Box<Deferred>>,
-    /// See [`super::Session::hurry`].
-    pub(super) hurries: bool,
+    /// See [`super::Session::stop_deferring`].
+    pub(super) has_stopped_deferring: bool,
     pub(super) sequence: Sequence,
     pub(super) asks: Option<Box<Asks>>,
     /// Whether an earlier connection recorded retained messages that it had not delivered. This connection
@@ -139,7 +139,7 @@ impl<M: MessageHandle> Live<M> {
             subscriptions: Subscriptions::default(),
             pending: LazyDeque::default(),
             deferred: None,
-            hurries: false,
+            has_stopped_deferring: false,
             sequence: Sequence::default(),
             asks: None,
             has_resumed_retained: false,
@@ -166,7 +166,7 @@ impl<M: MessageHandle> Live<M> {
         let has_last_room =
             || self.inbound.waiting() < LAST_MESSAGES_MAX && self.inbound.used() < LAST_EXCHANGES_MAX;
         let has_usual_room = self.inbound.waiting() < most && !self.inbound.is_probing();
-        let room = has_usual_room || (self.hurries && has_last_room());
+        let room = has_usual_room || (self.has_stopped_deferring && has_last_room());
         room && self.pending.len() < REQUESTS_MAX && self.deferred.is_none()
     }
 
@@ -288,7 +288,7 @@ impl<M: MessageHandle> Live<M> {
                     if let Some(packet_id) = waiting.packet_id.filter(|_| !is_resumed) {
                         out.push(Action::Step { request: None, packet_id, step: Step::Complete });
                     }
-                    shared.returned()
+                    shared.not_written_outcome()
                 }
                 // A QoS 0 push is only for terminals that are online.
                 None if qos0 => Outcome::Dropped(DropReason::Offline),

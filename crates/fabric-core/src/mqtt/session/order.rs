@@ -55,9 +55,9 @@ impl<M: MessageHandle> Session<M> {
     /// Prepares for a takeover, kick or redirect: from now on, packets are handled without waiting for the
     /// responses to earlier ones. Returns whether the session was live. The caller then reads the packets
     /// that have already arrived, because the last may be a DISCONNECT, and closes the connection.
-    pub fn hurry(&mut self, at: Moment, out: &mut Vec<Action<M>>) -> bool {
+    pub fn stop_deferring(&mut self, at: Moment, out: &mut Vec<Action<M>>) -> bool {
         let Some((cx, live)) = self.live_mut() else { return false };
-        live.hurries = true;
+        live.has_stopped_deferring = true;
         let result = live.handle_deferred(cx, at, out);
         self.end_if_err(result, out);
         true
@@ -72,7 +72,7 @@ impl<M: MessageHandle> Live<M> {
         publish: Box<Publish>,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        if self.hurries || !self.must_defer(&publish) {
+        if self.has_stopped_deferring || !self.must_defer(&publish) {
             return self.handle_publish(cx, at, publish, out);
         }
         self.deferred = Some(Box::new(Deferred::Publish(publish)));
@@ -92,7 +92,7 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(), CloseCause> {
         let follows: Vec<_> = self.follows(subscribe.filters.iter().map(|asked| &*asked.filter)).collect();
         let waits = follows.contains(&true) || self.may_need_freed_places(cx, follows.len());
-        if !waits || self.hurries || self.is_in_use(cx, subscribe.packet_id) {
+        if !waits || self.has_stopped_deferring || self.is_in_use(cx, subscribe.packet_id) {
             return self.handle_subscribe(cx, at, subscribe, &follows, out);
         }
         self.deferred = Some(Box::new(Deferred::Subscribe(subscribe, follows)));
@@ -107,7 +107,7 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(), CloseCause> {
         let follows = self.follows(unsubscribe.filters.iter().map(String::as_str)).any(|follows| follows);
         let waits = follows || self.awaits_confirmation();
-        if !waits || self.hurries || self.is_in_use(cx, unsubscribe.packet_id) {
+        if !waits || self.has_stopped_deferring || self.is_in_use(cx, unsubscribe.packet_id) {
             return self.handle_unsubscribe(cx, unsubscribe, out);
         }
         self.deferred = Some(Box::new(Deferred::Unsubscribe(unsubscribe)));
@@ -132,7 +132,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         let is_due = self.deferred.as_deref().is_some_and(|deferred| match deferred {
-            _ if self.hurries => true,
+            _ if self.has_stopped_deferring => true,
             Deferred::Publish(publish) => !self.must_defer(publish),
             Deferred::Subscribe(..) => self.inbound.waiting() == 0 && self.pending.is_empty(),
             Deferred::Unsubscribe(_) => self.inbound.waiting() == 0 && !self.awaits_confirmation(),

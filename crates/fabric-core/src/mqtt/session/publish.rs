@@ -103,14 +103,14 @@ impl<M: MessageHandle> Live<M> {
                 // Before MQTT 5 a refusal closes the connection, and the terminal resends this message and
                 // the later ones. In MQTT 5 it ends only this exchange, and a repetition is a new message
                 // ([MQTT-4.3.3-9]).
-                let is_chained = !cx.version.is_v5();
-                let previous = exchange.filter(|_| is_chained).and_then(|_| self.inbound.last_qos_2());
+                let refusal_closes = !cx.version.is_v5();
+                let previous = exchange.filter(|_| refusal_closes).and_then(|_| self.inbound.last_qos_2());
                 self.inbound.push_message(packet_id, qos, request, &publish.topic);
                 if publish.dup && !cx.version.is_v5() {
                     self.inbound.probe();
                 }
                 let message = self.message(cx, publish);
-                let incoming = Incoming { request, message, ttl_ms, exchange, previous, is_chained };
+                let incoming = Incoming { request, message, ttl_ms, exchange, previous, refusal_closes };
                 out.push(Action::Accept(Box::new(incoming)));
                 Ok(())
             }
@@ -135,7 +135,7 @@ impl<M: MessageHandle> Live<M> {
                 ttl_ms,
                 exchange: None,
                 previous: None,
-                is_chained: false,
+                refusal_closes: false,
             })));
         }
         let expires_at_ms = publish.expiry_s.map(|seconds| at.ms.saturating_add(u64::from(seconds) * 1_000));

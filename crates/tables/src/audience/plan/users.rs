@@ -15,7 +15,7 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{About, Given, Plan, Stop, aliased, push_of, registered, with_status};
+use super::{Given, Plan, ResolveContext, Stop, aliased, push_of, registered, with_status};
 use crate::{
     Refusal,
     push::{
@@ -148,7 +148,7 @@ fn unattributed(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<
 pub(super) fn devices(
     tables: &impl Read,
     of: &Audience,
-    about: &About<'_>,
+    about: &ResolveContext<'_>,
     given: &Given<'_>,
 ) -> Result<RoaringBitmap, Stop> {
     if !users::is_complete(tables)? {
@@ -196,7 +196,7 @@ impl Operand {
     fn new(
         tables: &impl Read,
         audience: &Audience,
-        about: &About<'_>,
+        about: &ResolveContext<'_>,
         given: &Given<'_>,
     ) -> Result<Self, Stop> {
         let one = |member: &Audience| Self::new(tables, member, about, given);

@@ -65,7 +65,7 @@ pub struct Funnel {
 impl Tables {
     pub fn funnel(&self, app: AppId, of: &FunnelOf, by: FunnelBy) -> Result<Funnel, Refusal> {
         let now_ms = self.view().head.at_ms;
-        let funnel = self.ask_snapshot(|tables| {
+        let funnel = self.query_snapshot(|tables| {
             let can_count = by != FunnelBy::User || is_complete(tables)?;
             let mut funnel = can_count.then(|| count(tables, app, of, by)).transpose()?;
             if let (Some(funnel), FunnelOf::Campaign(label)) = (&mut funnel, of)

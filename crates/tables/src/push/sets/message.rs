@@ -39,7 +39,9 @@ impl PushSets {
     pub(crate) fn provenance(&self, tables: &impl Read) -> Result<Option<Provenance<'static>>, StoreError> {
         let Home::Bundle { messages } = self.home else { return read(tables, &keys::provenance(self.id)) };
         let key = keys::payload(messages);
-        tables.show(&key, |row| bundled_messages::find_provenance(&key, row, self.id))?.unwrap_or(Ok(None))
+        tables
+            .with_value(&key, |row| bundled_messages::find_provenance(&key, row, self.id))?
+            .unwrap_or(Ok(None))
     }
 
     pub(in crate::push) fn is_to_all(&self, tables: &impl Read) -> Result<bool, StoreError> {
@@ -52,6 +54,6 @@ impl PushSets {
             return read(tables, &keys::payload(self.id));
         };
         let key = keys::payload(last);
-        tables.show(&key, |row| bundled_messages::find(&key, row, self.id))?.transpose()
+        tables.with_value(&key, |row| bundled_messages::find(&key, row, self.id))?.transpose()
     }
 }

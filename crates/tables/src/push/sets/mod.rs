@@ -112,11 +112,11 @@ impl PushSets {
 }
 
 impl Tables {
-    pub(super) fn ask_push<T>(
+    pub(super) fn query_push<T>(
         &self,
         push: PushId,
         question: impl FnOnce(&View, &PushSets) -> Result<T, StoreError>,
     ) -> Option<T> {
-        self.ask(|view| PushSets::open(view, push)?.map(|push| question(view, &push)).transpose())
+        self.query(|view| PushSets::open(view, push)?.map(|push| question(view, &push)).transpose())
     }
 }

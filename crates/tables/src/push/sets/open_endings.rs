@@ -79,7 +79,8 @@ fn open_among(
     let mut open = RoaringBitmap::new();
     for (block, part) in by_block(terminals) {
         let key = keys::open_endings(push.row.app, block);
-        open |= part & tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+        open |=
+            part & tables.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
     }
     Ok(open)
 }

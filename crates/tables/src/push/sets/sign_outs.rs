@@ -28,8 +28,8 @@ use crate::{
 impl Tables {
     /// Returns how many pushes the terminal's last sign-out has settled so far, or `None` if that sign-out was not
     /// deferred. Sign-outs of several terminals at once are not counted.
-    pub fn taken_in_steps(&self, no: TerminalNo) -> Option<u64> {
-        self.ask(|view| read(view, &keys::taken_in_steps(no)))
+    pub fn settled_by_deferred_sign_out(&self, no: TerminalNo) -> Option<u64> {
+        self.query(|view| read(view, &keys::settled_by_deferred_sign_out(no)))
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn settle(
 }
 
 /// Returns `pending` without the terminals for which a deferred sign-out will settle the push.
-pub(crate) fn without_taken(
+pub(crate) fn without_signed_out(
     tables: &impl Read,
     push: &PushSets,
     pending: RoaringBitmap,
@@ -80,8 +80,8 @@ fn concerning(
     if !all.is_empty() {
         for (block, part) in by_block(terminals) {
             let key = keys::signing_out(push.row.app, block);
-            signing_out |=
-                part & tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+            signing_out |= part
+                & tables.with_value(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
         }
     }
     let mut ordinals = BTreeSet::new();
@@ -99,7 +99,7 @@ fn concerning(
 /// Starts counting the pushes that a terminal's deferred sign-out settles, from `taken`. `None` means that
 /// the sign-out was not deferred, and deletes the count of an earlier sign-out.
 pub(crate) fn start_count(txn: &mut Txn<'_>, no: TerminalNo, taken: Option<u64>) -> Result<(), StoreError> {
-    let key = keys::taken_in_steps(no);
+    let key = keys::settled_by_deferred_sign_out(no);
     match taken {
         Some(taken) => txn.put(key, &taken),
         None if txn.has(Feature::DeferredWork) && txn.get(&key)?.is_some() => txn.delete(key),
@@ -117,9 +117,9 @@ pub(in crate::push) fn add_to_counts(
         if taken > 0
             && matches!(cut.cut_off.cause, Cause::SignedOut { .. })
             && let Some(no) = cut.cut_off.terminals.only()
-            && let Some(before) = txn.read::<u64>(&keys::taken_in_steps(no))?
+            && let Some(before) = txn.read::<u64>(&keys::settled_by_deferred_sign_out(no))?
         {
-            txn.put(keys::taken_in_steps(no), &(before + taken));
+            txn.put(keys::settled_by_deferred_sign_out(no), &(before + taken));
         }
     }
     Ok(())

@@ -22,12 +22,12 @@ impl Tables {
     /// Returns whether the tables record every ended connection that may have written this push or wave. They do from
     /// level 9 on.
     pub fn records_writes_of(&self, push: PushId) -> bool {
-        self.ask(|view| is_complete(view, push))
+        self.query(|view| is_complete(view, push))
     }
 
     /// Returns the highest push id for which [`Self::records_writes_of`] returns `false`.
     pub fn last_without_record(&self) -> PushId {
-        self.ask(|view| Ok(PushId(spans::first_indexed(view)?.0.saturating_sub(1))))
+        self.query(|view| Ok(PushId(spans::first_indexed(view)?.0.saturating_sub(1))))
     }
 }
 

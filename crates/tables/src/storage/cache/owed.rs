@@ -120,7 +120,7 @@ impl CachedPrefix {
         Ok(Self::Rows(CachedRows { prefix: prefix(all), bytes: bytes.into() }))
     }
 
-    pub(crate) fn is_nothing(&self) -> bool {
+    pub(crate) fn has_no_rows(&self) -> bool {
         matches!(self, Self::Rows(rows) if rows.bytes.is_empty())
     }
 

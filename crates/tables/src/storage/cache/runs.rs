@@ -42,7 +42,7 @@ pub(crate) struct Run {
 /// What the cache knows about the rows from a given key on.
 pub(crate) enum Ahead {
     Run {
-        is_at_its_begin: bool,
+        is_at_start: bool,
         end: Key,
         count: usize,
         is_current: bool,
@@ -108,7 +108,7 @@ impl Runs {
     pub(crate) fn ahead(&self, from: &Key, no: TerminalNo) -> Ahead {
         match self.runs.range(..=from).next_back().filter(|(_, run)| *from < run.end) {
             Some((begin, run)) => Ahead::Run {
-                is_at_its_begin: begin == from,
+                is_at_start: begin == from,
                 end: run.end.clone(),
                 count: run.count(no),
                 is_current: run.is_current,

@@ -60,7 +60,7 @@ pub(crate) fn open_endings(app: AppId, block: u16) -> Key {
 }
 
 /// terminal → how many pushes its last sign-out has settled so far, if that sign-out was deferred.
-pub(crate) fn taken_in_steps(no: TerminalNo) -> Key {
+pub(crate) fn settled_by_deferred_sign_out(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(2).u32(no.0).done()
 }
 

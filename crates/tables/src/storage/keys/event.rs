@@ -39,13 +39,13 @@ pub(crate) fn open_connection(app: AppId, id: &TerminalId) -> Key {
 }
 
 /// (edge, incarnation, app, terminal id): the index of open connections by edge.
-pub(crate) fn open_at(edge: NodeId, life: Incarnation, app: AppId, id: &TerminalId) -> Key {
-    Builder(all_open_at(edge, life)).u32(app.0).tail(id.as_str())
+pub(crate) fn open_at(edge: NodeId, incarnation: Incarnation, app: AppId, id: &TerminalId) -> Key {
+    Builder(all_open_at(edge, incarnation)).u32(app.0).tail(id.as_str())
 }
 
 /// The prefix of the [`open_at`] keys of one incarnation.
-pub(crate) fn all_open_at(edge: NodeId, life: Incarnation) -> Key {
-    Builder::new(tag::OPEN_AT_EDGE).u64(edge.0).u64(life.0).done()
+pub(crate) fn all_open_at(edge: NodeId, incarnation: Incarnation) -> Key {
+    Builder::new(tag::OPEN_AT_EDGE).u64(edge.0).u64(incarnation.0).done()
 }
 
 /// Returns the app and terminal id in an [`open_at`] key.
@@ -56,17 +56,17 @@ pub(crate) fn terminal_open_at(key: &[u8]) -> Option<(AppId, TerminalId)> {
 
 /// (edge, incarnation) → how far the disconnect events of this dead incarnation are written: the last
 /// terminal that has one, if any.
-pub(crate) fn lost_life(edge: NodeId, life: Incarnation) -> Key {
-    Builder::new(tag::LOST_LIFE).u64(edge.0).u64(life.0).done()
+pub(crate) fn lost_incarnation(edge: NodeId, incarnation: Incarnation) -> Key {
+    Builder::new(tag::LOST_INCARNATION).u64(edge.0).u64(incarnation.0).done()
 }
 
-/// The prefix of all [`lost_life`] keys.
-pub(crate) fn lost_lives() -> Key {
-    Builder::new(tag::LOST_LIFE).done()
+/// The prefix of all [`lost_incarnation`] keys.
+pub(crate) fn lost_incarnations() -> Key {
+    Builder::new(tag::LOST_INCARNATION).done()
 }
 
-/// Returns the edge and incarnation in a [`lost_life`] key.
-pub(crate) fn life_of(key: &[u8]) -> Option<(NodeId, Incarnation)> {
-    let (edge, life) = key.get(1..)?.split_first_chunk()?;
-    Some((NodeId(u64::from_be_bytes(*edge)), Incarnation(u64::from_be_bytes(*life.first_chunk()?))))
+/// Returns the edge and incarnation in a [`lost_incarnation`] key.
+pub(crate) fn incarnation_of(key: &[u8]) -> Option<(NodeId, Incarnation)> {
+    let (edge, incarnation) = key.get(1..)?.split_first_chunk()?;
+    Some((NodeId(u64::from_be_bytes(*edge)), Incarnation(u64::from_be_bytes(*incarnation.first_chunk()?))))
 }

@@ -221,7 +221,7 @@ mod tag {
     pub(super) const EVENT_COUNT: u8 = 0x92;
     pub(super) const OPEN_CONNECTION: u8 = 0x93;
     pub(super) const OPEN_AT_EDGE: u8 = 0x94;
-    pub(super) const LOST_LIFE: u8 = 0x95;
+    pub(super) const LOST_INCARNATION: u8 = 0x95;
     pub(super) const EVENT_WEBHOOK: u8 = 0x96;
     pub(super) const EVENT_WEBHOOK_PLACE: u8 = 0x97;
     pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;

@@ -170,7 +170,7 @@ impl Txn<'_> {
             return Ok(Some(StoredPush::Bundle(bundle)));
         }
         let key = keys::push(id);
-        let found = match self.show(&key, |bytes| StoredPush::decode(&key, bytes))? {
+        let found = match self.with_value(&key, |bytes| StoredPush::decode(&key, bytes))? {
             Some(found) => Some(found?),
             // Every bundle that this transaction has changed is in memory. This one is not, so the database
             // has its current state.

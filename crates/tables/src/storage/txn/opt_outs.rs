@@ -33,6 +33,6 @@ impl Txn<'_> {
     }
 
     fn read_set(&self, key: &Key) -> Result<RoaringBitmap, StoreError> {
-        Ok(self.show(key, |bytes| value::decode_set(key, bytes))?.transpose()?.unwrap_or_default())
+        Ok(self.with_value(key, |bytes| value::decode_set(key, bytes))?.transpose()?.unwrap_or_default())
     }
 }

@@ -31,7 +31,7 @@ impl Tables {
     /// Returns how many terminals have an alias, or `None` if that is unknown because the index of users is incomplete.
     /// The count may include entries that are being applied.
     pub fn device_count(&self, app: AppId, alias: &str) -> Option<u32> {
-        self.ask(|view| {
+        self.query(|view| {
             if let Some(terminals) = view.devices.read().get(app, alias) {
                 return Ok(Some(terminals.len() as u32));
             }
@@ -55,7 +55,7 @@ impl Tables {
         let (all, prefix) = (keys::alias(app, ""), keys::alias(app, prefix));
         let end = keys::prefix_end(&prefix);
         let from = keys::after(keys::alias(app, after)).clamp(prefix, end.clone());
-        let page = self.ask_snapshot(|tables| {
+        let page = self.query_snapshot(|tables| {
             if !super::is_complete(tables)? {
                 return Ok(None);
             }

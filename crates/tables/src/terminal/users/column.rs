@@ -48,14 +48,14 @@ fn entries<'a>(key: &[u8], row: &'a [u8]) -> Result<&'a [[u8; 4]], StoreError> {
 
 pub(super) fn get(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<u32, StoreError> {
     let key = chunk_key(app, no.0);
-    let entry = tables.show(&key, |row| entries(&key, row).map(|all| all[index_in_chunk(no.0)]))?;
+    let entry = tables.with_value(&key, |row| entries(&key, row).map(|all| all[index_in_chunk(no.0)]))?;
     Ok(entry.transpose()?.map_or(NO_USER, u32::from_be_bytes))
 }
 
 pub(super) fn set(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, user: u32) -> Result<(), StoreError> {
     let key = chunk_key(app, no.0);
     let mut chunk = [NO_USER.to_be_bytes(); CHUNK_LEN];
-    txn.show(&key, |row| entries(&key, row).map(|all| chunk.copy_from_slice(all)))?.transpose()?;
+    txn.with_value(&key, |row| entries(&key, row).map(|all| chunk.copy_from_slice(all)))?.transpose()?;
     chunk[index_in_chunk(no.0)] = user.to_be_bytes();
     if user == NO_USER && chunk == [NO_USER.to_be_bytes(); CHUNK_LEN] {
         txn.delete(key);
@@ -81,7 +81,7 @@ pub(crate) fn persons(
                     .unwrap_or(*person);
             }
         };
-        tables.show(&key, |row| entries(&key, row).map(fill))?.transpose()?;
+        tables.with_value(&key, |row| entries(&key, row).map(fill))?.transpose()?;
     }
     Ok(found)
 }

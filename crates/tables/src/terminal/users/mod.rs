@@ -41,12 +41,12 @@ const PROBES_MAX: usize = 1_024;
 impl Tables {
     /// Returns the id of the app's last event before a user last left this terminal, or 0.
     pub fn last_event_of_former_user(&self, no: TerminalNo) -> u64 {
-        self.ask(|view| read(view, &keys::last_event_of_former_user(no))).unwrap_or(0)
+        self.query(|view| read(view, &keys::last_event_of_former_user(no))).unwrap_or(0)
     }
 
     /// Returns the number of distinct aliases among some terminals of an app.
     pub fn count_users(&self, app: AppId, terminals: &cluster_proto::TerminalSet) -> u64 {
-        self.ask_snapshot(|tables| {
+        self.query_snapshot(|tables| {
             let mut users = column::UserSet::default();
             for (_, part) in crate::storage::blocks::by_block(&terminals.bitmap()) {
                 let span = column::Span::load(tables, app, &part)?;
@@ -58,7 +58,7 @@ impl Tables {
 
     /// Returns a number that identifies the next item for `IndexUsers`, or `None` if that has nothing to do.
     pub fn user_index_due(&self) -> Option<u64> {
-        self.ask(|view| {
+        self.query(|view| {
             if let Some(no) = read::<TerminalNo>(view, &keys::first_unindexed())? {
                 return Ok(Some(u64::from(no.0)));
             }

@@ -29,12 +29,12 @@ const ROWS_EACH: usize = 3;
 impl Tables {
     /// Returns whether audiences can select terminals by their address.
     pub fn are_addresses_indexed(&self) -> bool {
-        self.ask(is_complete)
+        self.query(is_complete)
     }
 
     /// Returns `false` if no terminal of the app has a native address.
     pub fn may_have_native_addresses(&self, app: AppId) -> bool {
-        self.ask(|view| {
+        self.query(|view| {
             Ok(view.agreed.has_wakes
                 && !view.keys(&keys::address_index(app, AddressKind::Native), 1)?.is_empty())
         })

@@ -22,8 +22,14 @@ use crate::{
 };
 
 /// The options below that have a field of their own in the API, which cannot be unset.
-const ALWAYS_SET: [&str; 6] =
-    ["owed-per-terminal-max", "ttl-default", "publish-ttl", "retained-max", "retained-bytes-max", "strict-apps"];
+const ALWAYS_SET: [&str; 6] = [
+    "owed-per-terminal-max",
+    "ttl-default",
+    "publish-ttl",
+    "retained-max",
+    "retained-bytes-max",
+    "strict-apps",
+];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SettingsArgs {

@@ -18,7 +18,7 @@ impl Term {
     pub(super) fn post_hand_overs(&mut self, cx: &mut Context) {
         let app = AppId::DEFAULT;
         let Some(webhook) = self.tables.webhook(app, Feed::Fallback) else { return };
-        let from = self.posted_upto.unwrap_or(webhook.place);
+        let from = self.posted_upto.unwrap_or(webhook.cursor);
         // Short pages end within a batch.
         let page = self.tables.hand_overs(from, [1, 2, 100][cx.time.below(3, "page") as usize]);
         for item in &page.items {
@@ -32,7 +32,7 @@ impl Term {
                 self.propose(cx, &[Command::own(CommandBody::Fallback(change))], vec![Proposer::Webhook]);
             }
         }
-        if page.next != webhook.place && cx.time.below(5, "cursor") == 0 {
+        if page.next != webhook.cursor && cx.time.below(5, "cursor") == 0 {
             let body = CommandBody::AdvanceWebhook {
                 app,
                 generation: webhook.generation,

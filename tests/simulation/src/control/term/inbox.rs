@@ -1,7 +1,7 @@
 //! Serves inbox requests with the product's [`plan_inbox`], as the tasks of a real leader do.
 
 use cluster_proto::link::{InboxRefusal, InboxReply, InboxRequest};
-use control::machine::{self, Answer, InboxPlan, Question, delivered_waves, plan_inbox};
+use control::machine::{self, InboxPlan, ProposalResult, Question, delivered_waves, plan_inbox};
 use raft_store::{Command, CommandBody, ProposeError};
 
 use super::{Proposer, Term, now};
@@ -40,7 +40,7 @@ impl Term {
         cx: &mut Context,
         links: &mut Links,
         mut commit: Box<InboxCommit>,
-        answer: Answer,
+        answer: ProposalResult,
     ) {
         match (answer, commit.pending.delivered()) {
             (Ok(applied), delivered) => {

@@ -17,8 +17,8 @@ use cluster_proto::{
     receipts::StreamCursor,
 };
 use control::machine::{
-    self, Action, Answer, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, ReceiptWaits, TICK_MS, Token,
-    read_payload,
+    self, Action, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, ProposalResult, ReceiptWaits, TICK_MS,
+    Token, read_payload,
 };
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
@@ -191,7 +191,7 @@ impl Term {
             self.schedule_turn(cx);
             self.carry_out(cx, links);
         } else {
-            self.advance_binds(cx, links);
+            self.advance_queued_work(cx, links);
         }
     }
 
@@ -209,7 +209,7 @@ impl Term {
 
     pub(super) fn restore(&mut self, cx: &mut Context, links: &mut Links) {
         self.step_resumes(cx);
-        self.advance_binds(cx, links);
+        self.advance_queued_work(cx, links);
     }
 
     fn schedule_turn(&mut self, cx: &mut Context) {
@@ -220,11 +220,11 @@ impl Term {
 
     pub(super) fn take_turn(&mut self, cx: &mut Context, links: &mut Links) {
         self.is_turn_scheduled = false;
-        self.advance_binds(cx, links);
+        self.advance_queued_work(cx, links);
     }
 
-    fn advance_binds(&mut self, cx: &mut Context, links: &mut Links) {
-        if self.leader.advance_binds(now(cx, self.clock)) {
+    fn advance_queued_work(&mut self, cx: &mut Context, links: &mut Links) {
+        if self.leader.advance_queued_work(now(cx, self.clock)) {
             self.schedule_turn(cx);
         }
         self.carry_out(cx, links);
@@ -330,7 +330,7 @@ impl Term {
         if self.hints_queued == 0 {
             self.handle(cx, links, machine::Event::Rescan(self.hinted));
         }
-        self.leader.set_cut_off(!self.is_confirmed(cx.now()));
+        self.leader.set_quorum_lost(!self.is_confirmed(cx.now()));
         self.handle(cx, links, machine::Event::Tick);
         if cx.profile.has_phones {
             self.post_hand_overs(cx);
@@ -457,7 +457,7 @@ impl Term {
         callers.into_iter().for_each(|caller| self.answer(cx, caller, Err(error.clone())));
     }
 
-    pub(super) fn answer(&mut self, cx: &mut Context, caller: Proposer, answer: Answer) {
+    pub(super) fn answer(&mut self, cx: &mut Context, caller: Proposer, answer: ProposalResult) {
         let event = match caller {
             Proposer::Leader(token) => self.event(TermEvent::Answer(token, answer)),
             Proposer::BackEnd(call) => Event::Response(call, answer),
@@ -519,5 +519,5 @@ fn use_up(count: &mut u32, cx: &Context) -> bool {
 }
 
 fn now(cx: &Context, clock: Clock) -> Now {
-    Now { mono_ms: clock.ms(cx.now()), wall_ms: cx.time.wall_ms() }
+    Now { mono_ms: clock.ms(cx.now()), log_ms: cx.time.wall_ms() }
 }

@@ -8,7 +8,7 @@ use cluster_proto::{
     AppId, NodeId, PushId,
     wake::{AddressRow, Form, Service},
 };
-use control::machine::{self, Answer, Placement, Question, Wake, WakeOutcome, WakeSender};
+use control::machine::{self, Placement, ProposalResult, Question, Wake, WakeOutcome, WakeSender};
 use raft_store::Command;
 use tables::Tables;
 use tokio::sync::oneshot;
@@ -42,7 +42,7 @@ pub(super) struct Sender {
     open: BTreeMap<(PushId, u64), Open>,
     /// The commands of the round that is being committed, and their results so far.
     commands: Vec<Command>,
-    answers: Vec<Answer>,
+    answers: Vec<ProposalResult>,
 }
 
 #[derive(Debug)]

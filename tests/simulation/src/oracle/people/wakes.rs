@@ -78,7 +78,7 @@ impl Oracle {
     }
 
     fn claim_personal(&mut self, tables: &Tables, wave: PushId, no: TerminalNo) -> Checked {
-        let push = tables.whole_push(wave).map_or(wave, |(_, push)| push);
+        let push = tables.app_and_own_id(wave).map_or(wave, |(_, push)| push);
         let terminal = self.terminal_of(no).expect("only registered terminals are woken");
         self.people.check_user(push, terminal)?;
         let has_opted_out = self.people.histories[terminal].current().is_opted_out;

@@ -74,7 +74,7 @@ impl Oracle {
 
     fn follow_phone_command(&mut self, tables: &Tables, body: &CommandBody, result: &Applied) -> Checked {
         let now_ms = tables.applied().at_ms;
-        let whole = |wave: &PushId| tables.whole_push(*wave).map_or(*wave, |(_, push)| push);
+        let whole = |wave: &PushId| tables.app_and_own_id(*wave).map_or(*wave, |(_, push)| push);
         let terminal = |no| self.clients.terminal_of(no).expect("a registered terminal");
         match (body, result) {
             (CommandBody::Wake(WakeChange::Claim { job, .. }), Applied::Claimed(claimed)) => {
@@ -89,7 +89,7 @@ impl Oracle {
                 for result in results {
                     let AttemptResult::SentNatively(terminals) = result else { continue };
                     self.coverage.reach(Branch::SentNatively);
-                    for no in terminals.iter().filter(|_| tables.whole_push(*job).is_some()) {
+                    for no in terminals.iter().filter(|_| tables.app_and_own_id(*job).is_some()) {
                         self.phones.get(whole(job), terminal(no))?.delivery.is_sent_natively = true;
                     }
                 }

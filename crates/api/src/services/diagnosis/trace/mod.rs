@@ -78,7 +78,7 @@ impl Diagnosis {
         let look = || {
             let app = tables.app_by_name(app).ok_or_else(|| status::no_app(app))?;
             let Target::Push(push) = target else { return Ok((app, target.clone())) };
-            let whole = tables.whole_push(push).filter(|(of, _)| *of == app);
+            let whole = tables.app_and_own_id(push).filter(|(of, _)| *of == app);
             whole.map(|(_, whole)| (app, Target::Push(whole))).ok_or_else(|| status::no_push(push))
         };
         let mut positions = self.services.group().positions();
@@ -215,7 +215,7 @@ impl Trace {
         let tables = &self.diagnosis.services.tables;
         let mut known = BTreeMap::new();
         for event in events.iter_mut().filter(|event| event.push != 0) {
-            let whole = |id: &u64| tables.whole_push(PushId(*id)).map_or(*id, |(_, whole)| whole.0);
+            let whole = |id: &u64| tables.app_and_own_id(PushId(*id)).map_or(*id, |(_, whole)| whole.0);
             event.push = *known.entry(event.push).or_insert_with_key(whole);
         }
     }

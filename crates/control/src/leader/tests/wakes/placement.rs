@@ -26,14 +26,7 @@ impl Group {
         push(&mut w, &ids, None);
         let mut placement = Placement::new(LEADER, 1, APP);
         placement.set_members(&[LEADER, FOLLOWERS[0], FOLLOWERS[1]]);
-        Self {
-            now_ms: w.now.wall_ms,
-            w,
-            sender,
-            placement,
-            attempts: Vec::new(),
-            results: Default::default(),
-        }
+        Self { now_ms: w.now.log_ms, w, sender, placement, attempts: Vec::new(), results: Default::default() }
     }
 
     /// Runs until nothing waits, for 20 s at most. `breaks` says whether a reply to a request with wakes is lost.

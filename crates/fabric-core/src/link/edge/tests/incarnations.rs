@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn an_edge_that_is_refused_asks_again_after_a_pause_and_keeps_its_life() {
+fn an_edge_that_is_refused_asks_again_after_a_pause_and_keeps_its_incarnation() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.handle_timeout(EdgeMs(0));
     link.handle_connected(EdgeMs(0), Level::NEWEST);
@@ -19,18 +19,18 @@ fn an_edge_that_is_refused_asks_again_after_a_pause_and_keeps_its_life() {
 }
 
 #[test]
-fn an_incarnation_declared_over_dials_again_only_as_a_new_life() {
+fn an_incarnation_declared_over_dials_again_only_as_a_new_incarnation() {
     let mut link = live_link();
     link.publish(|seq| publish(seq, 1));
     let over = LeaderControl::Refused { reason: "over".to_owned(), incarnation_over: true };
     link.handle_control(EdgeMs(5), over);
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
+    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartIncarnation { .. })));
     link.handle_timeout(EdgeMs(100_000));
     assert_eq!(dialled(&drain(&mut link)), None);
-    link.start_new_life(EdgeMs(100_000), Incarnation(2));
+    link.start_incarnation(EdgeMs(100_000), Incarnation(2));
     link.handle_timeout(EdgeMs(100_000));
     assert!(dialled(&drain(&mut link)).is_some());
-    assert_eq!(link.publish(|seq| publish(seq, 1)), Some(1), "a new life counts from 1");
+    assert_eq!(link.publish(|seq| publish(seq, 1)), Some(1), "a new incarnation counts from 1");
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn an_edge_begins_a_new_incarnation_if_the_log_has_lost_its_committed_receipts()
     link.handle_timeout(EdgeMs(6_000));
     link.handle_connected(EdgeMs(6_000), Level::NEWEST);
     link.handle_control(EdgeMs(6_000), welcome(vec![(LaneName::Receipts, 0)]));
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
+    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartIncarnation { .. })));
 }
 
 #[test]
@@ -75,10 +75,10 @@ fn a_new_era_ends_the_incarnation_once_and_elections_do_not() {
         link.handle_connected(EdgeMs(at_ms), Level::NEWEST);
         let welcome = Welcome { term, ..welcome };
         link.handle_control(EdgeMs(at_ms), LeaderControl::Welcome(welcome));
-        let ends = matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. }));
+        let ends = matches!(drain(&mut link).last(), Some(EdgeOutput::StartIncarnation { .. }));
         assert_eq!(link.state() == EdgeState::Resuming, !ends);
         if ends {
-            link.start_new_life(EdgeMs(at_ms), Incarnation(at_ms));
+            link.start_incarnation(EdgeMs(at_ms), Incarnation(at_ms));
         }
         ends
     };
@@ -94,12 +94,12 @@ fn a_new_era_ends_the_incarnation_once_and_elections_do_not() {
 }
 
 #[test]
-fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
+fn an_incarnation_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
     let mut link = live_link();
-    assert_eq!(link.next_life(1_000), Incarnation(1_000));
+    assert_eq!(link.next_incarnation(1_000), Incarnation(1_000));
     link.handle_control(EdgeMs(5), LeaderControl::LifeOver(Incarnation(2_000_000)));
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
-    assert_eq!(link.next_life(1_000), Incarnation(2_000_001));
+    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartIncarnation { .. })));
+    assert_eq!(link.next_incarnation(1_000), Incarnation(2_000_001));
 }
 
 fn welcome_back(link: &mut EdgeLink, now_ms: EdgeMs) {
@@ -113,10 +113,10 @@ fn welcome_back(link: &mut EdgeLink, now_ms: EdgeMs) {
 fn a_new_process_does_not_continue_an_incarnation_that_the_leader_already_knows() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     welcome_back(&mut link, EdgeMs(0));
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
-    let next = link.next_life(1);
+    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartIncarnation { .. })));
+    let next = link.next_incarnation(1);
     assert_eq!(next, Incarnation(2));
-    link.start_new_life(EdgeMs(1), next);
+    link.start_incarnation(EdgeMs(1), next);
     welcome_back(&mut link, EdgeMs(1));
     assert_eq!(link.state(), EdgeState::Resuming, "only its own Welcome can have been lost");
 }

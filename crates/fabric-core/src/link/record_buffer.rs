@@ -15,7 +15,7 @@ pub struct Bounds {
     pub total: usize,
     /// The number of records that each app may have waiting, regardless of `total`.
     pub reserve: usize,
-    /// The number of terminals that one app may add between two calls of [`Gathered::renew`].
+    /// The number of terminals that one app may add between two calls of [`RecordBuffer::renew`].
     pub rate: usize,
 }
 
@@ -29,7 +29,7 @@ impl Bounds {
 
 /// A bounded buffer of records, with one per terminal and a fair share for each app.
 #[derive(Debug)]
-pub struct Gathered<K, V> {
+pub struct RecordBuffer<K, V> {
     bounds: Bounds,
     apps: BTreeMap<AppId, OfApp<K, V>>,
     /// The apps that have records, in the order of their turns.
@@ -44,7 +44,7 @@ struct OfApp<K, V> {
     added: usize,
 }
 
-impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
+impl<K: Clone + Eq + Hash, V: Merge> RecordBuffer<K, V> {
     pub fn new(bounds: Bounds) -> Self {
         Self { bounds, apps: BTreeMap::new(), turns: VecDeque::new(), len: 0 }
     }
@@ -95,16 +95,16 @@ impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
 
 /// A buffer of refusals. Clients with and without a genuine credential have separate bounds.
 #[derive(Debug)]
-pub struct Refusals<K, V>([Gathered<K, V>; 2]);
+pub struct Refusals<K, V>([RecordBuffer<K, V>; 2]);
 
 impl<K: Clone + Eq + Hash, V: Merge> Default for Refusals<K, V> {
     fn default() -> Self {
-        Self([Gathered::new(Bounds::REFUSALS), Gathered::new(Bounds::REFUSALS)])
+        Self([RecordBuffer::new(Bounds::REFUSALS), RecordBuffer::new(Bounds::REFUSALS)])
     }
 }
 
 impl<K: Clone + Eq + Hash, V: Merge> Refusals<K, V> {
-    /// Like [`Gathered::add`]. `is_proven` says whether the client had a genuine credential.
+    /// Like [`RecordBuffer::add`]. `is_proven` says whether the client had a genuine credential.
     #[must_use]
     pub fn add(&mut self, is_proven: bool, app: AppId, key: K, record: V) -> bool {
         self.0[usize::from(!is_proven)].add(app, key, record)
@@ -112,11 +112,11 @@ impl<K: Clone + Eq + Hash, V: Merge> Refusals<K, V> {
 
     /// Removes and returns the next refusal. Those of clients with a genuine credential come first.
     pub fn pop(&mut self) -> Option<(AppId, K, V)> {
-        self.0.iter_mut().find_map(Gathered::pop)
+        self.0.iter_mut().find_map(RecordBuffer::pop)
     }
 
     pub fn renew(&mut self) {
-        self.0.iter_mut().for_each(Gathered::renew);
+        self.0.iter_mut().for_each(RecordBuffer::renew);
     }
 }
 
@@ -128,11 +128,11 @@ mod tests {
 
     #[test]
     fn an_app_that_fills_the_queue_leaves_others_their_reserve_and_their_turn() {
-        let mut gathered = Gathered::new(Bounds { total: 4, reserve: 1, rate: 9 });
-        let mut add = |app, key| gathered.add(AppId(app), key, LastConnection::default());
+        let mut buffer = RecordBuffer::new(Bounds { total: 4, reserve: 1, rate: 9 });
+        let mut add = |app, key| buffer.add(AppId(app), key, LastConnection::default());
         assert_eq!((0..9).filter(|key| add(1, *key)).count(), 4);
         assert_eq!([add(1, 0), add(2, 0), add(2, 1)], [true, true, false]);
-        let taken: Vec<_> = std::iter::from_fn(|| gathered.pop()).map(|(app, key, _)| (app.0, key)).collect();
+        let taken: Vec<_> = std::iter::from_fn(|| buffer.pop()).map(|(app, key, _)| (app.0, key)).collect();
         assert_eq!(taken, [(1, 0), (2, 0), (1, 1), (1, 2), (1, 3)]);
     }
 

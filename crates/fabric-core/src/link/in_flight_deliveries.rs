@@ -12,13 +12,13 @@ use super::push_map::PushMap;
 
 /// The terminals to which each push is in flight. Bounded by the pushes pending for terminals that were connected.
 #[derive(Debug, Default)]
-pub struct Handed {
+pub struct InFlightDeliveries {
     pushes: PushMap<TerminalSet>,
     /// The sum of the sizes of all sets.
     deliveries: u64,
 }
 
-impl Handed {
+impl InFlightDeliveries {
     pub fn add(&mut self, push: PushId, terminals: &TerminalSet) {
         if !terminals.is_empty() {
             let handed = self.pushes.get_or_insert_with(push, TerminalSet::new);
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_push_with_all_receipts_committed_is_forgotten() {
-        let mut handed = Handed::default();
+        let mut handed = InFlightDeliveries::default();
         let push = PushId(9);
         assert!(!handed.add_one(push, TerminalNo(1)));
         assert!(handed.add_one(push, TerminalNo(1)), "the second time it may be a duplicate");
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_terminal_counts_once_for_each_push_that_it_may_hold() {
-        let mut handed = Handed::default();
+        let mut handed = InFlightDeliveries::default();
         handed.add(PushId(1), &(0..10).map(TerminalNo).collect());
         handed.add(PushId(1), &(5..20).map(TerminalNo).collect());
         handed.add_one(PushId(1), TerminalNo(3));
