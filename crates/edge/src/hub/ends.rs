@@ -1,16 +1,19 @@
 //! Reports the end of a binding to the leader, and tracks it until the leader has responded.
 //!
-//! The report must not overtake the connection's earlier commands. This module, [`super::binds`] and
+//! The edge reports an end with the request `Unbind`. If the leader has ordered the close, the edge also confirms that
+//! with `Unbound`. Neither may overtake the connection's earlier commands. This module, [`super::binds`] and
 //! [`super::events`] apply these rules:
 //!
-//! - If a connection ends while its messages are uncommitted, the edge sends `Mark`, and sends `Unbind` or `Unbound`
-//!   only after the response.
-//! - If a connection that is taken over had already ended, `Unbound` waits for the response to its own `Unbind`, which
-//!   decides what happens to the will and the session. The two frames travel on different streams.
-//! - If a connection ends while another connection of the terminal waits for its Bind, Resume still reports the old
-//!   binding. The leader then takes it over, and so waits for its `Unbind`.
-//! - An `Unbind` or `Unsubscribe` waits for the commit of the earlier receipts. Later requests wait behind
-//!   it, except those that a new link does not resend, such as `Pull`.
+//! - If a connection ends while its messages are uncommitted, both frames wait for the commit of a `Mark`, or of the
+//!   disconnect event if there is one.
+//! - If the leader takes over a connection that has already ended, `Unbound` waits for the response to that
+//!   connection's `Unbind`, which decides what happens to the will and the session. The two frames travel on
+//!   different streams.
+//! - If a connection ends while the terminal's next connection waits for its Bind, a resume still reports the old
+//!   binding. The leader then treats the Bind as a takeover, and so waits for the old connection's `Unbind`.
+//!
+//! `EdgeLink` also holds each `Unbind` until the earlier receipts are committed. Later requests wait behind it,
+//! except those that a new link does not resend, such as `Pull`.
 
 use std::collections::BTreeMap;
 

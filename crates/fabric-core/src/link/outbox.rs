@@ -22,8 +22,8 @@ const GATHER: u64 = 10;
 /// The maximum time that receipts are collected for a batch. They are sent at once if a connection begins, ends or
 /// waits for them.
 const GATHER_MS_MAX: u64 = 250;
-/// The time to collect receipts if a commit was too quick to measure. The leader may delay a small batch on
-/// purpose (`Receipts::may_wait`), which hides the commit's real duration.
+/// The least time to collect receipts, unless the last commit is known to have been fast enough for less. The leader
+/// may delay a small batch on purpose (`Receipts::may_wait`), so a commit's duration is known only within a range.
 const GATHER_MS_LIGHT: u64 = 30;
 /// A batch with this many receipts of shares is sent at once. Until the commit, their pushes count against
 /// the limits on the shares' backlogs.
