@@ -231,9 +231,9 @@ pub(crate) fn insert(
     })
 }
 
-/// Starts a new push's fallback deadline, and ends the fallbacks of older pushes with its collapse key. For a
-/// push with waves, each wave does both when it is released. Only the terminals that are over their quota,
-/// and so are in no wave, then get a deadline here.
+/// Starts a new push's fallback deadline, and ends the fallbacks of older pushes with its collapse key. A push with
+/// waves does both as each wave is released. For such a push, this function only starts the deadline of the terminals
+/// that are over their quota, which are in no wave.
 fn update_fallbacks(
     txn: &mut Txn<'_>,
     sets: &PushSets,

@@ -98,10 +98,10 @@ pub(crate) fn replace(
             let same_key = old.row.options.collapse_key == new.row.options.collapse_key;
             if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
                 let mut terminals = newer.replaces(txn, &old)?;
-                // Terminals with quiet hours keep the older, urgent push, because quiet hours may delay the
-                // newer one. Apply excludes them, and not the leader, so that the command's `in_flight`
-                // covers them. That matters if their quiet hours were removed after the leader proposed the
-                // command.
+                // Terminals with quiet hours keep the older, urgent push, because quiet hours may delay the newer one.
+                // The leader does not exclude these terminals from the command, because their quiet hours may be
+                // removed before it is applied. The push is then replaced for them too, and `in_flight` must cover
+                // them.
                 if quiet_hours_may_delay_newer(txn, &old, new.row.options.urgent) {
                     terminals -= quiet::with_hours(txn, old.row.app, &terminals)?;
                 }

@@ -84,8 +84,8 @@ pub(crate) fn start_for_names(
     queue(txn, push, slice, Some(numbers), false)
 }
 
-/// Keeps a push that expires while it is held from handing over the users whom it names by alias. Does so by
-/// setting the count of names to 0. Must be called before any push expires.
+/// Keeps a push that expires while it is held from handing over the users whom it names by alias. Does so by setting
+/// the count of names to 0. Must be called for every expiring push, before it is withdrawn.
 pub(super) fn stop_names_if_held(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::fallback_per_user(push.id);
     if push.is_held() && txn.agreed.has_rules && txn.get(&key)?.is_some() {

@@ -16,8 +16,9 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// How long a notice is kept. An edge that was without a link must still find it. While the log grows, such
-/// an edge closes its connections long before this time. Apply depends on this.
+/// How long a notice is kept. An edge that regains its link must still find the notices that it has missed. If the
+/// cluster keeps committing while an edge has no link, the edge closes its connections long before this time has
+/// passed. Apply depends on this.
 const KEPT_MS: u64 = 3_600_000;
 
 /// Queues a notice for those of `terminals` to which the push has been released.

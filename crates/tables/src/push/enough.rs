@@ -38,7 +38,8 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// The number of receipts for a push that are acted on even if the entry's budget is spent.
+/// The number of receipts for a push that are acted on even if the entry's budget is spent, unless the app's
+/// `QueueId::Pushes` queue already has deferred work.
 const FEW_RECEIPTS: usize = 16;
 /// The cost, in rows, of finding the other devices of a terminal's user.
 const ROWS_PER_RECEIPT: usize = 6;

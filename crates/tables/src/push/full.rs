@@ -8,10 +8,9 @@
 //! | from 4 | is refused | is stored |
 //! | from 5 | | is dropped |
 //!
-//! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The
-//! range from 4 to 5 leaves room for wills, which cannot be refused. The delay alone could not keep
-//! acknowledged messages from being dropped, because it is only advice to the edge and is lost with a link.
-//! The refusal guarantees that.
+//! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The range from
+//! 4 to 5 leaves room for wills, which cannot be refused. The refusal is what guarantees that no acknowledged message
+//! is dropped. The delay cannot, because it is only advice to the edge, and is lost when the edge's link is.
 
 use cluster_proto::{
     AppId, PushId, TerminalNo,
@@ -37,7 +36,8 @@ const REFUSED_FROM: u64 = 4;
 const DROPPED_FROM: u64 = 5;
 
 /// The longest delay of an acknowledgement for a full backlog, reached just before messages are refused. A refusal is
-/// delayed this long too. Clients commonly wait 10 s or more.
+/// delayed this long too. This stays below the time that clients commonly wait for an acknowledgement, which is 10 s or
+/// more.
 pub const FULL_DELAY_MS_MAX: u16 = 5_000;
 /// The number of distinct delays. Answering a bundle takes one frame for each delay.
 const DELAY_STEPS: u64 = 32;
@@ -50,9 +50,9 @@ pub(crate) struct AckDelay {
 }
 
 impl AckDelay {
-    /// Finds the full backlogs among the subscribers of a topic push with QoS 1 or 2, in an app with
-    /// `--when-full wait`. Refuses the push if a backlog has reached `REFUSED_FROM` times the limit. Ignores
-    /// subscribers with only QoS 0.
+    /// Finds the full backlogs among the subscribers of a topic push with QoS 1 or 2, in an app with `--when-full
+    /// wait`. Refuses the push if a backlog has reached `REFUSED_FROM` times the limit. Ignores subscribers with only
+    /// QoS 0, and finds nothing for a broad push.
     pub(crate) fn find(
         txn: &mut Txn<'_>,
         app: AppId,
@@ -67,7 +67,8 @@ impl AckDelay {
         for no in audience.terminals.iter().filter(|no| !audience.marked.contains(*no)) {
             let mut owed = u64::from(owed_count::get(txn, no)?);
             if owed >= limit && deferred::is_cut_off(txn, &txn.agreed, no)? {
-                // Discount the pushes that the terminal's deferred cut-off is about to settle.
+                // The count still includes the pushes that the deferred cut-off will settle. Their number is unknown,
+                // so subtract a fixed allowance.
                 owed = owed.saturating_sub(refused_from);
             }
             if owed >= refused_from {

@@ -236,8 +236,8 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Creates a reader that bypasses the cache for the terminal's own rows, because a share's rows change constantly,
-    /// and few are read at a time.
+    /// Creates a reader that bypasses the cache for the terminal's own rows, unlike the reader in [`page`]. It mostly
+    /// serves shares, whose rows change constantly and are read a few at a time.
     fn new(view: &'a View, no: TerminalNo, now_ms: u64, run_budget: usize) -> Result<Self, StoreError> {
         Ok(Self {
             view,

@@ -60,7 +60,8 @@ fn count_rows(txn: &mut Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, S
         return Ok(len as u32);
     }
     let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
-    // The rows of urgent broad pushes lie between the two prefixes. A second iterator would cost more.
+    // The rows of urgent broad pushes lie between the two prefixes. Skipping those rows costs less than opening a
+    // second iterator.
     txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
         len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
         Ok(len < enough)

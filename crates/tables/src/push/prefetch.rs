@@ -38,7 +38,8 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The most terminals that are settled through their rows. For more, reading the block's sets is cheaper.
+/// The most terminals of one receipt in one block that are settled through their rows. For more, reading the block's
+/// sets is cheaper. Must not exceed `AT_ONCE_MAX`, above which settling through the sets may defer deleting the rows.
 const BY_ROWS_MAX: u64 = stale_rows::AT_ONCE_MAX;
 
 /// The most rows that one command takes, which need about 30 MiB. When all terminals of an edge reconnect, one batch of

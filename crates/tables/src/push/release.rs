@@ -38,7 +38,8 @@ use crate::{
     timers,
 };
 
-/// The granularity of a pace: releases are not spread within one second.
+/// The interval between the waves of a paced release, unless a limit on their number or size changes it. The terminals
+/// of one wave are released together.
 const STEP_MS: u64 = 1_000;
 
 /// If a stage has reached no terminal yet, its acknowledgement rate is checked again after this time.

@@ -19,7 +19,8 @@ use crate::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
 
-/// The most steps of a paced release. A large audience at a slow pace is released in larger parts, less often.
+/// The most steps of a paced release. A large audience at a slow pace is released in larger parts, less often. Steps
+/// that are cut short by `ByUser::rows_per_step` can exceed this limit and `WAVES_MAX`.
 const STEPS_MAX: u64 = 4_096;
 /// The most waves of a paced release. Each step makes a wave for every text, so a push with many texts gets fewer
 /// steps.

@@ -1,9 +1,10 @@
 //! Decides to which terminals a push at a local time is released next. One such advance is a *step*.
 //!
-//! A *survey* finds all terminals that are in no wave yet and in whose current zone the local time has come.
-//! So a terminal that changes its zone gets the push exactly once. A survey reads the entire audience, and
-//! therefore runs only when a group of zones begins or ends, and once an hour. The other steps of a paced
-//! release read only enough blocks to fill their waves.
+//! A *survey* finds all terminals that are in no wave yet and in whose current zone the local time has come. So a
+//! terminal that changes its zone gets the push exactly once. A survey reads the entire audience, so most steps of a
+//! paced, broad push avoid it, and read only enough blocks to fill their waves. Such a push runs a survey when a group
+//! of zones begins or ends, when a group's remaining blocks hold no more than one wave, and an hour after the last
+//! survey.
 
 use cluster_proto::{
     State, TerminalNo,
@@ -201,7 +202,8 @@ fn shortened((size, interval_ms): (u64, u64), size_max: u64) -> (u64, u64) {
     }
 }
 
-/// Returns when the push next has terminals to release, or `None` if it has some now or never will.
+/// Returns the log time before which the push has no terminals to release: when its next paced wave is due, or its next
+/// group of zones begins. Returns `None` if the push has terminals to release now, or never will.
 pub(super) fn nobody_due_until(
     txn: &Txn<'_>,
     push: &PushSets,

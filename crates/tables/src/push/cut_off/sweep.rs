@@ -28,7 +28,8 @@ use crate::{
     },
 };
 
-// Apply depends on these constants. These costs are charged to the budget in addition to the changed rows.
+// Apply depends on these constants. Except for `ROWS_PER_OWED`, these costs are charged to the budget in addition to
+// the changed rows.
 
 /// The cost, in rows, of reading the sets of one block of a broad push and recording their change.
 const ROWS_PER_BLOCK: usize = 16;
@@ -36,7 +37,8 @@ const ROWS_PER_BLOCK: usize = 16;
 const ROWS_PER_PUSH: usize = 2;
 /// The number of cut-offs that are checked against a push for the cost of one row.
 const CUTS_PER_ROW: usize = 16;
-/// The estimated total cost of settling one of a terminal's own rows.
+/// The estimated total cost of settling one of a terminal's own rows. The remaining budget is divided by this to get
+/// the number of such rows that a sweep may examine.
 const ROWS_PER_OWED: usize = 5;
 /// The number of pushes in young bundles that are listed for the cost of one row.
 const YOUNG_PER_ROW: usize = 4;
@@ -96,8 +98,8 @@ impl<'a> Sweep<'a> {
         self.taken.iter().copied()
     }
 
-    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. If the
-    /// terminals are owed nothing, the sweep finishes even without any budget.
+    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. If the terminals are owed
+    /// nothing and their blocks have no owed rows of the app, the sweep finishes even without any budget.
     pub(super) fn run(&mut self, txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
         let terminals = self.cuts.iter().map(|cut| &cut.terminals).union();
         if keys::is_owed_by_terminal(cursor) {

@@ -58,7 +58,8 @@ pub struct Funnel {
     pub pushes: u64,
     /// The number of pushes whose audience is not evaluated yet.
     pub unknown_audiences: u64,
-    /// The number of a campaign's purged pushes. Each adds its own counts, except to a funnel by user.
+    /// The number of a campaign's purged pushes. Their counts are summed, so a terminal counts once for each of them. A
+    /// funnel by user omits their counts.
     pub purged_pushes: u64,
 }
 

@@ -9,7 +9,8 @@ use crate::push::small;
 pub struct Counts {
     /// The size of the audience, which is the sum of `by_state` (I5).
     pub audience: u64,
-    /// The non-zero counts, in stored order. The count of pending terminals is included even if it is zero.
+    /// The non-zero counts, in the order of [`State::ALL`]. The count of pending terminals is included even if it is
+    /// zero.
     pub by_state: Vec<(State, u64)>,
     /// The counts of application receipts, in the order of [`cluster_proto::AppReceipt::ALL`]. They are not states.
     pub reported: [u64; 2],

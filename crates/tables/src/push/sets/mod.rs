@@ -49,7 +49,7 @@ pub(crate) struct PushSets {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Home {
-    /// In rows of its own.
+    /// The push is stored in rows of its own.
     Row,
     Bundle {
         /// The id in the key of the row that holds the message. That is the bundle's last id, or the push's

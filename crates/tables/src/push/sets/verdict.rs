@@ -98,8 +98,8 @@ impl Verdict {
             };
             let is_sign_out = reason == DropReason::LoggedOut;
             let mut sent = RoaringBitmap::new();
-            // For a push that was accepted below level 9, the tables do not record what ended connections
-            // have written. So every terminal is treated as if it were still connected.
+            // For a push that was accepted below level 9, the tables do not record what ended connections have written.
+            // So a sign-out or deletion treats every terminal as if it were still connected.
             let is_unrecorded = reason != DropReason::SessionGone && !written::is_complete(tables, push.id)?;
             if is_sign_out || is_unrecorded || !taken.is_disjoint(&cut.open) {
                 let facts = match &mut facts {
@@ -160,7 +160,7 @@ fn read_personal(
     rows_read: &mut usize,
 ) -> Result<RoaringBitmap, StoreError> {
     let personal = personal::of_push(tables, push.id)?;
-    // Count about one row for each KiB of the set.
+    // The set is a single row, but a large one costs as much to read as several.
     *rows_read += personal.len() as usize / 4_096;
     Ok(personal.into_bitmap())
 }
