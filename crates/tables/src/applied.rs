@@ -28,7 +28,7 @@ pub enum Applied {
     /// The id of the node that used a join token.
     Joined(NodeId),
     Registered {
-        /// Their numbers, in the order of the request.
+        /// The terminals' numbers, in the order of the request.
         nos: Vec<TerminalNo>,
         /// How many of them were not registered before.
         new: u64,
@@ -77,7 +77,7 @@ pub enum Applied {
     },
     /// The command was refused, and changed nothing.
     Refused(Refusal),
-    /// Terminals or users were changed or deleted.
+    /// The command processed several items, such as terminals, users, opt-outs or pushes, and counts the outcomes.
     Changed {
         changed: u64,
         /// How many were skipped because of a limit: terminals that would have too many tags, or imported retained
@@ -119,7 +119,8 @@ pub enum Applied {
     Fetched(Vec<PushId>),
     Imported(ImportCounts),
     Reported {
-        /// How many of the named pushes exist and have this terminal in their audience.
+        /// How many of the named pushes exist and have this terminal in their audience. For `WakeChange::Confirm`, how
+        /// many confirmations match a wake that carried its message through the webhook.
         known: u64,
     },
 }
@@ -177,7 +178,8 @@ pub enum Refusal {
     /// The session would exceed the maximum number of subscriptions.
     #[error("the session would have too many subscriptions: unsubscribe from some filters first")]
     TooManySubscriptions,
-    /// The session belongs to a newer connection, or has ended.
+    /// The session belongs to a newer connection, or has ended. Also given if an earlier message that the command
+    /// depends on was not accepted, or if the command is malformed.
     #[error("the session has ended or belongs to a newer connection: connect again")]
     Stale,
     /// The push has no release plan.

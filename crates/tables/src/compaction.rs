@@ -85,8 +85,8 @@ impl Tables {
             .then_some(index)
     }
 
-    /// Returns the compactions that rewrite every file. Returns `None` while a reader that began by `since` is still
-    /// open, because RocksDB would keep deleted rows for it.
+    /// Returns the compactions that rewrite every file. Returns `None` while a RocksDB snapshot that was taken at or
+    /// before `since` is still open, because RocksDB would keep deleted rows for that snapshot.
     pub fn full_rewrite(&self, since: SystemTime) -> Result<Option<Vec<Compaction>>, StoreError> {
         let db = self.view().db.clone();
         if db.oldest_reader()?.is_some_and(|began| began <= since) {

@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use tokio::sync::mpsc;
 
-/// The maximum number of queued hints. Further hints are dropped and counted.
+/// Once this many hints are queued, further ones are dropped and counted, unless their message is not stored.
 const EFFECTS_MAX: usize = 16 * 1024;
 /// Extra room in the queue of hints for messages that are not stored: enough for the full publish lanes of four edges.
 const UNSTORED_BEYOND_MAX: usize = 256 * 1024;

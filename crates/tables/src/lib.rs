@@ -10,13 +10,15 @@
 //!
 //! The positions are ordered as durable ≤ applied ≤ committed. A restart continues from the durable position.
 //!
-//! # Digest The digest is a hash chain over the entries. Each link hashes the previous link, the entry's
+//! # Digest
+//! The digest is a hash chain over the entries. Each link hashes the previous link, the entry's
 //! changes sorted by key, and the position and counters after the entry. For the sets of a push it hashes the
 //! added terminals, not the whole set. The digest depends neither on how entries are grouped into
 //! transactions nor on what is cached (I8).
 //!
-//! # Domains Each domain keeps the access to its rows, its commands and its queries together, and as a rule
-//! uses only the domains before it:
+//! # Domains
+//! Each domain keeps the access to its rows, its commands and its queries together, and as a rule uses only the
+//! domains before it:
 //!
 //! 1. `storage`: the database, keys, caches, and apply's transaction; and `deferred`, the queues of long work.
 //! 2. `cluster`: level, settings, signing keys, API tokens, edges, the audit log.

@@ -56,6 +56,6 @@ impl ReceiptPage {
 #[derive(Clone, Copy, Debug)]
 pub struct PageLimits {
     pub rows: usize,
-    /// The maximum bytes, which only the first row may exceed. No row has more than 512 KiB.
+    /// The maximum bytes, which only the first row may exceed. No row has much more than 512 KiB.
     pub bytes: usize,
 }

@@ -17,7 +17,7 @@ use cluster_proto::{
 
 use super::{error::StoreError, value::Stored as _};
 
-/// The version byte. The row of a single message has the version 1.
+/// The version byte. It differs from the version 1 of a row that holds a plain [`Message`].
 const VERSION: u8 = 2;
 const HEADER_LEN: usize = 5;
 

@@ -88,8 +88,8 @@ pub(crate) struct Txn<'a> {
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The late audience of a push as the leader has resolved it, if the current command carries one.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
-    /// The pushes that wait for a device of a user to whom the current command has given one. They are
-    /// released when the command ends.
+    /// If the current command has given a user a device, the pushes that were waiting for that user's next device.
+    /// They are released when the command ends.
     pub(crate) users_found: Vec<PushId>,
     /// The app and first push id of the `keys::span` row that this transaction last ensured, so that it is not looked
     /// up for every push.
@@ -522,8 +522,8 @@ impl Read for Txn<'_> {
         let changes = self.work.changes.in_order(Family::of(from));
         let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
-        // Count the seek. Deleted rows are not counted, because this loop sees only those whose deletion is
-        // uncommitted.
+        // Count the seek as one row. Deleted rows are not counted, or the count would depend on whether their
+        // deletion is committed: the loop below sees only uncommitted deletions.
         meter::count(0);
         let mut visit = |key: &[u8], bytes: &[u8]| {
             meter::count(bytes.len());

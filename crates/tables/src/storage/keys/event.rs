@@ -54,8 +54,8 @@ pub(crate) fn terminal_open_at(key: &[u8]) -> Option<(AppId, TerminalId)> {
     Some((AppId(u32::from_be_bytes(*app)), TerminalId::new(std::str::from_utf8(id).ok()?).ok()?))
 }
 
-/// (edge, incarnation) → how far the disconnect events of this dead incarnation are written: the last
-/// terminal that has one, if any.
+/// (edge, incarnation) → the last terminal, if any, for which a disconnect event was written after this incarnation
+/// was lost. The writing of those events continues after that terminal.
 pub(crate) fn lost_incarnation(edge: NodeId, incarnation: Incarnation) -> Key {
     Builder::new(tag::LOST_INCARNATION).u64(edge.0).u64(incarnation.0).done()
 }

@@ -24,9 +24,11 @@ pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
     Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
 }
 
-/// (time, push or wave, next [`fallback_key`]) → the terminals of a release whose search is unfinished. The
-/// search looks for older pushes with the same collapse key, whose fallbacks the release supersedes. These
-/// keys share the queue of the [`deadline`] keys, and are recognised by their greater length.
+/// (time of release, push or wave, next [`fallback_key`]) → the terminals to which the push or wave was released.
+///
+/// A release searches for older pushes with the same collapse key, to supersede their fallbacks. This row holds the
+/// unfinished rest of that search. These keys share the queue of the [`deadline`] keys, and are recognised by their
+/// greater length.
 pub(crate) fn supersede_search(released_ms: u64, push: PushId, from: &[u8]) -> Key {
     let mut key = Builder(deadlines()).u64(released_ms).u64(push.0).done();
     key.extend(from);

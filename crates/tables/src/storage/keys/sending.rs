@@ -81,7 +81,8 @@ pub(crate) fn totals_by_push(app: AppId, push: PushId) -> Key {
     Builder(totals_of(app)).u8(1).u64(push.0).done()
 }
 
-/// (app, day since 1970) → the app's counts of accepted, sent and opened pushes on that day.
+/// (app, day since 1970) → that day's counts of accepted pushes, of terminals that a push was sent or delivered to, and
+/// of terminals that opened one.
 pub(crate) fn day(app: AppId, day: u32) -> Key {
     Builder(totals_of(app)).u8(2).u32(day).done()
 }

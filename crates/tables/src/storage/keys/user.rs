@@ -136,7 +136,7 @@ pub(crate) fn swept_at() -> Key {
     Builder(has_records()).u8(5).done()
 }
 
-/// terminal → the id of its app's last event when a user last left it.
+/// terminal → the id of the app's newest event at the time when the terminal's previous user left.
 pub(crate) fn last_event_of_former_user(no: TerminalNo) -> Key {
     Builder(has_records()).u8(6).u32(no.0).done()
 }
