@@ -18,10 +18,12 @@ use super::{
     output::{LossNo, Output},
 };
 
-/// How long a takeover waits for the old edge's response and receipts.
+/// How long a Bind normally waits for the old edge to confirm a takeover, and for the receipts of both edges. Also how
+/// long an edge's publish lane counts as busy after its last response.
 const TAKEOVER_WAIT_MS: u64 = 2_000;
-/// The longest wait of a takeover. The wait is extended while the old edge's publishes are being committed or session
-/// writes are queued, because the old connection's last messages may be behind them.
+/// The longest wait for the old edge to confirm a takeover. The wait lasts beyond `TAKEOVER_WAIT_MS` while that edge's
+/// publishes are being committed or the leader holds back session requests, because the old connection's last messages
+/// may be queued behind those.
 const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
 /// The most Binds that advance in one turn. The loss of an edge may end the waits of thousands at once, and the leader
 /// responds to no heartbeat during a turn.

@@ -10,7 +10,7 @@ use super::{event::Now, output::Output, timeouts::Timeouts, timings::Timings};
 /// The settings that the leader applies. All but the timeouts may change during a term.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The longest time that a PUBLISH stays deliverable, milliseconds.
+    /// The longest time that a PUBLISH stays deliverable, in milliseconds.
     pub ttl_max_ms: u64,
     /// How long settled pushes are kept, in milliseconds.
     pub retention_ms: u64,

@@ -21,8 +21,8 @@ pub(super) struct Slack {
     pub(super) bytes: u64,
 }
 
-/// A stream that exceeds its limits by no more than this counts as having no backlog. Otherwise each row might be
-/// removed by a command of its own.
+/// A stream that exceeds its limits by no more than this counts as having no backlog. Without this slack, each row
+/// might be removed by a command of its own.
 pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
 
 /// The longest that an edge with a working link takes to send a receipt.

@@ -46,7 +46,7 @@ pub(super) const HEARTBEAT_MS: u64 = 500;
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
 /// A gap this long between ticks means that this process was stalled, and could not receive frames.
 const STALLED_MS: u64 = 1_000;
-/// The longest host name, with a port.
+/// The length to which an edge's address is cut in the record of its loss. The longest host name with a port fits.
 const ADDRESS_CHARS_MAX: usize = 260;
 
 /// An edge that has not been declared dead. Other modules only read it.
@@ -562,7 +562,8 @@ impl Edges {
         }
         edge.link = None;
         edge.phase = Phase::Unlinked;
-        // A draining edge has nothing left to commit and is about to exit, so nothing waits for its resume.
+        // An edge that has sent `Draining` has nothing left to commit and is about to exit, so nothing waits for its
+        // resume.
         edge.lost_at_ms =
             if edge.draining { now.mono_ms } else { edge.heard_ms + self.timeouts.edge_lost_ms() };
         Some((node, edge.duplicate.take()))

@@ -1,5 +1,5 @@
-//! Sends edges each app's choice of which terminal events to record. Edges select the matching events themselves,
-//! except among the PUBLISH packets that reach the leader anyway.
+//! Sends edges each app's choice of which terminal events to record. The leader applies the choice to the QoS 1 and 2
+//! messages that it gets anyway, and edges apply it to all other events.
 
 use cluster_proto::{AppId, Level, event::Choices, link::LeaderControl};
 use fabric_core::subscriptions::filter;

@@ -283,8 +283,8 @@ impl Lanes {
             }
             // `publish_bundle` checks each message of a bundle.
             PublishBody::Bundle(_) | PublishBody::BundleWith(..) => return None,
-            // None of these is refused. That includes application receipts: like those of edges, they are small, and
-            // their push is already stored.
+            // None of these is refused. That includes application receipts: like an edge's receipts, they are small,
+            // and their push is already stored.
             PublishBody::Retain { .. }
             | PublishBody::Relay { .. }
             | PublishBody::Mark

@@ -11,9 +11,9 @@
 //! state that can be rebuilt. Edges report their terminals and the pushes in flight when they resume, and repeat the
 //! requests whose proposals were pending.
 //!
-//! [`Leader`] only routes events. Its parts are state machines that own their state and do not know the
-//! leader. Each borrows the [`Context`] and the other parts that it needs, as arguments or through a struct
-//! of references such as [`Binder`].
+//! [`Leader`] routes events to its parts, and coordinates the work that involves many of them, such as restoring an
+//! edge. The parts are state machines that own their state and do not know the leader. Each borrows the [`Context`] and
+//! the other parts that it needs, as arguments or through a struct of references such as [`Binder`].
 //!
 //! Pushes are dispatched in id order, and [`Dispatch::last`] is the id of the latest. A terminal switches
 //! from pulling its backlog to live delivery only when it has been sent every push for it up to that id, so

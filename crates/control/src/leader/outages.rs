@@ -17,18 +17,20 @@ use super::{
 
 /// The shortest interval between two records of an outage while the cluster has no edge.
 const RECORD_EVERY_MS: u64 = 5_000;
-/// The shortest interval between two records of the terminals that edges have sent away. Fallback deadlines
-/// are processed at least `RECEIPTS_LAG_MS` late, and wait for each proposed record to be applied.
+/// The shortest interval between two records of the terminals that edges have sent away. This delay is tolerable
+/// because fallback deadlines are processed at least `RECEIPTS_LAG_MS` late, and only once every proposed record is
+/// applied.
 const SENT_AWAY_EVERY_MS: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    /// Whether the cluster has ever had an edge, or `None` until that is looked up. If not, having none is no outage.
+    /// Whether the cluster has ever had an edge, or `None` until that is looked up. The time before its first edge is
+    /// not an outage.
     had_edge: Option<bool>,
     /// When terminals that were sent away may be logged again, in monotonic time.
     next_sent_away_ms: u64,
-    /// The monotonic time at which the outage may be logged again. Set from the end of the last edge until an edge is
-    /// live.
+    /// The monotonic time at which the outage may be logged again. It is `Some` only during an outage that began when
+    /// the last edge ended, and that lasts until an edge is live.
     next_record_ms: Option<u64>,
 }
 

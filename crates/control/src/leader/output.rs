@@ -60,7 +60,8 @@ pub(super) enum Waiting {
     Loss(LossNo),
     /// A step of a periodic task, which has one step in progress at a time.
     PeriodicTask(PeriodicTask),
-    /// The last command for one page of a periodic task's search. The next page follows once it is applied.
+    /// A step of a periodic task whose next step follows as soon as this command is applied: the last command for one
+    /// page of a search, or the release of one costly push.
     Page(PeriodicTask),
     /// See [`Output::propose_until_applied`].
     Retried(Box<(Command, Waiting)>),

@@ -131,7 +131,7 @@ impl PeriodicTask {
             // Start small, because one wave may write rows for many blocks. Allow large steps, because every accepted
             // push may be a scheduled one.
             Self::ReleasePushes => Bounds { least: 16, doubled: 256, most: 16_384 },
-            // These propose a command for each item.
+            // `SettleOffline`, `Collapse` and `RecallHalted` propose a command for each item.
             Self::SettleOffline => Bounds { least: 256, doubled: 1_024, most: 4_096 },
             Self::Collapse => Bounds { least: 64, doubled: 256, most: 1_024 },
             Self::TakeBack => Bounds { least: 256, doubled: 1_024, most: 4_096 },

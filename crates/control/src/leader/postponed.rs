@@ -36,9 +36,9 @@ pub(super) struct Postponed {
 impl Postponed {
     /// Postpones a Bind while its terminal's last edge is being restored, and otherwise returns it.
     ///
-    /// A Bind that was already postponed for the terminal is refused as stale. It is kept only if the
-    /// arriving Bind can continue and its session is already open: the arriving Bind then repeats an older
-    /// CONNECT.
+    /// A Bind that was already postponed for the terminal is refused as stale. The exception is an arriving Bind that
+    /// need not wait, and for whose connection the session was already opened. That Bind repeats an older CONNECT, so
+    /// the postponed one is kept.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,

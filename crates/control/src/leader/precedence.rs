@@ -4,9 +4,9 @@
 //! Publishers and topics are hashed into a table of fixed size. If two share a slot, a message waits for more pushes
 //! than necessary, never for fewer.
 //!
-//! The leader does not know who published the pushes of earlier terms, or those that it read from the tables
-//! instead of a hint. A message from the log waits for all of them. A new connection without a will or
-//! session does not, because that would delay every client that uses only QoS 0.
+//! The leader does not know who published the pushes of earlier terms, or those that it read from the tables instead of
+//! a hint. A message from the log waits for all of them. The QoS 0 messages of a new connection without a will or
+//! session do not wait for them, because that would delay every client that uses only QoS 0.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 

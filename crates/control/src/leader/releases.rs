@@ -16,8 +16,8 @@ use crate::quiet;
 /// have some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
-/// The most due stages per app that are skipped while the pushes in flight are unknown. A stage needs those to count
-/// the terminals that it has reached.
+/// The most due stages per app that a step skips to find other releases, while the pushes in flight are unknown. A
+/// stage must wait during that time, because the terminals that it has reached cannot be counted.
 const STAGES_SKIPPED_MAX: usize = 64;
 
 /// Returns the command for up to `limit` due releases. For each app, it stops before the first push that needs

@@ -2,9 +2,9 @@
 //! filters and pushes in flight. Terminals that may lack a push are told to pull, and the withdrawals of
 //! logouts and opt-outs are repeated.
 //!
-//! This is done in steps, between which the leader serves the other edges. The edge with the fewest terminals left goes
-//! first. Until its last step an edge is not live, so nothing is delivered to it and it sends only heartbeats.
-//! Meanwhile:
+//! This is done in steps, between which the leader serves the other edges. The edge with the fewest frames of bindings
+//! left goes first. Until its last step an edge is not live, so no push is delivered to it and it sends only
+//! heartbeats. Meanwhile:
 //!
 //! - Its bindings from before the resume stay valid, until a report replaces them or the last step ends them.
 //! - Dispatch notes which of its terminals miss a push, and the last step has them pull.

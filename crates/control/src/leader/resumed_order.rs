@@ -21,8 +21,8 @@ use super::{context::Context, withheld::Withheld};
 const READ_MAX: usize = 4_096;
 
 /// Adds to `outbound` the pending pushes that precede a recorded QoS 2 delivery of the same priority, and sorts the
-/// deliveries of each priority by push id. The added ones have QoS 1, because an edge settles every other push that it
-/// has before it begins a later QoS 2 delivery.
+/// deliveries of each priority by push id. The added ones have QoS 1, because an edge settles or records its pushes of
+/// any other QoS before it begins a later QoS 2 delivery.
 pub(super) fn restore(
     cx: &Context,
     withheld: &Withheld,
@@ -65,9 +65,9 @@ pub(super) fn restore(
     }
 }
 
-/// Removes pushes that obey quiet hours from `rows`, from the first one that does not have QoS 1. Quiet hours
-/// must have held that push while a terminal's message overtook it. No edge has had it or the later ones, so
-/// they are pulled later. The pushes up to `handed_upto` were not held.
+/// Finds the first push in `rows` that obeys quiet hours and does not have QoS 1, and removes it and the later ones
+/// that obey quiet hours. Quiet hours must have held that push while a terminal's message overtook it. No edge has had
+/// the removed pushes, so they are pulled later. The pushes up to `handed_upto` were not held.
 fn remove_held(cx: &Context, subscriptions: &[Subscription], handed_upto: PushId, rows: &mut Vec<OwedRow>) {
     let mut is_held = false;
     rows.retain(|row| {

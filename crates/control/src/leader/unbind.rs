@@ -92,8 +92,8 @@ impl Unbinder<'_> {
     }
 
     /// Gives connected clients the numbers that their registration has assigned. If the registration has ended a
-    /// client's session together with its temporary number, the client is disconnected instead,
-    /// because it would otherwise wait for messages that no subscription brings any more. So is a client of an older
+    /// client's session together with its temporary number, disconnects the client instead, because it would otherwise
+    /// wait for messages that no subscription brings any more. Also disconnects a client of an older
     /// edge, which learns a number only when it binds.
     pub(super) fn registered(&mut self, app: AppId, terminals: Vec<NewlyRegistered>) {
         for NewlyRegistered { id, no, former } in terminals {
@@ -127,7 +127,8 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Disconnects some terminals of each deleted app. Only then is the app removed from the tables.
+    /// Disconnects one tick's batch of the terminals of deleted apps. An app is removed from the tables only once all
+    /// its terminals are disconnected.
     pub(super) fn disconnect_deleted_apps(&mut self) {
         let mut apps = self.cx.tables.apps_being_removed();
         self.roster.revoked_apps.retain(|app| apps.contains(app));

@@ -36,8 +36,8 @@ pub(super) struct Unreported<'a> {
 }
 
 impl Unreported<'_> {
-    /// Logs the pushes that may have been written by an edge's incarnation that is about to end, and that its terminals
-    /// have lost their edge.
+    /// Logs the pushes that an edge may have written, before the end of its incarnation is logged. Also logs that its
+    /// terminals have lost their edge.
     pub(super) fn of_lost_edge(&mut self, node: NodeId) {
         self.of_unreachable_edge(node);
         let bound = self.roster.by_edge().get(&node).map(|edge| edge.bound.clone()).unwrap_or_default();

@@ -47,8 +47,8 @@ impl Leader {
         }
     }
 
-    /// Releases and expiries each have two tasks, for ordinary and for costly pushes, which share a queue.
-    /// Starts the counterpart of `answered`, whose next push may have waited for that step.
+    /// Starts the task that shares a queue with `answered`, because its next push may have been queued behind the step
+    /// that just ended. Releases and expiries each have two such tasks: one for costly pushes, and one for the rest.
     fn begin_other_task_of_queue(&mut self, answered: PeriodicTask) {
         match answered {
             PeriodicTask::ReleasePushes => self.begin_task(PeriodicTask::ReleaseCostly),
@@ -76,7 +76,8 @@ impl Leader {
         self.begin_other_task_of_queue(task);
     }
 
-    /// Continues a search with its next page, once all proposals of the last page have completed.
+    /// Handles the result of a search's page, or of the release or expiry of one costly push. After a success, the
+    /// task's next step follows at once.
     pub(super) fn page_answered(&mut self, task: PeriodicTask, result: &ProposalResult) {
         self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.make_due_after_pause(self.cx.now, task);

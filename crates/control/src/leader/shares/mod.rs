@@ -1,13 +1,13 @@
 //! Delivers pushes to shared subscriptions (shares). The state machine in `fabric_core::link::shares` chooses the
 //! member; this module feeds it from the tables, and sends its decisions to the edges.
 //!
-//! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to
-//! an edge and never counts as online: each push is assigned to one member, which is called its holder until
-//! it acknowledges the push or gives it back, and each QoS 0 message to one live member.
+//! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to an edge.
+//! Instead, each push is assigned to one member, which is the push's holder until it acknowledges the push or gives it
+//! back. Each QoS 0 message goes to one member too.
 //!
-//! From level 8 on, each assignment of a push to a member has a number, so that a late response to an old
-//! assignment does not take the push from its next member. A member that gives a push back is skipped until
-//! its next receipt, or for 200 ms.
+//! From level 8 on, each assignment of a push to a member has a number, so that a late response to an old assignment
+//! does not take the push from its next member. A member that gives a push back is skipped until its next receipt or
+//! the next tick, at most 200 ms later.
 //!
 //! From level 9 on, small messages travel in bundles, and the edge reports each acknowledgement at once as
 //! credit, which frees room in the member's window.

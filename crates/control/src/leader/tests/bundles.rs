@@ -7,7 +7,7 @@ use super::*;
 const ACCEPTED: PublishResult = Ok(PublishOutcome::Accepted);
 const REFUSED: PublishResult = Err(RefuseReason::Quota);
 
-/// Edge 1 publishes. Edges 2 and 3 have a subscriber of the topics `a` and `b`.
+/// Edge 1 publishes. Edge 2 has a subscriber of the topic `a`, and edge 3 has one of `b`.
 fn world(level_of_third: Level) -> (World, [LinkId; 3]) {
     world_at(Level::V0_3, level_of_third)
 }

@@ -1,4 +1,4 @@
-//! Tests how the leader settles a user's other devices.
+//! Tests how the leader settles a push for a user's other devices once one device has met its `enough` option.
 
 use cluster_proto::{
     AppReceipt, DropReason,

@@ -8,7 +8,7 @@ use cluster_proto::{
 
 use super::*;
 
-/// Returns a push to two terminals whose deadline is a second away, and an edge that has been linked for long.
+/// Returns a world whose edge has been linked for 10 s, a push with a fallback deadline in 1 s, and its two terminals.
 fn world() -> (World, PushId, Vec<TerminalNo>) {
     world_at(Level::V0_3)
 }

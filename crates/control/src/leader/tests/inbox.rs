@@ -1,4 +1,4 @@
-//! Tests the inbox's decisions, and how they meet deliveries over MQTT.
+//! Tests the inbox's decisions, and how they interact with deliveries over MQTT.
 
 use cluster_proto::{
     DropReason,

@@ -85,7 +85,7 @@ fn with_phone() -> (World, Client) {
     (w, phone)
 }
 
-/// Moves only the wall clock, so that no link times out.
+/// Runs a tick at `log_ms`. Monotonic time advances by only that tick, so that no link times out.
 fn tick_at(w: &mut World, log_ms: u64) {
     w.now.log_ms = log_ms - TICK_MS;
     w.pass(TICK_MS);
