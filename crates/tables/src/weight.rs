@@ -19,8 +19,8 @@ use cluster_proto::{
 
 use crate::{Tables, backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS, terminal::connected};
 
-/// The weight that a log entry should not exceed. This is not a hard limit: a single command may weigh more, and the
-/// leader closes a batch only after the command that brings it to half this weight.
+/// The maximum weight of a log entry. The proposer adds no further call to an entry that would exceed it, but a single
+/// heavier call gets an entry of its own.
 pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
 
 /// The weight of a command that changes a few rows.
