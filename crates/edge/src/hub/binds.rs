@@ -443,9 +443,9 @@ impl Binder<'_> {
             self.ends.note_overtaken(binding.report(app, terminal.clone(), FeedReport::default()));
         }
         let asked = self.binds.unbinding.remove(&conn);
-        // Unbound lets the leader bind the terminal's next connection. It may be sent at once only if the
-        // leader's order closed this connection and the will stands. Otherwise the leader must first apply
-        // the Unbind, which may discard the will.
+        // Unbound lets the leader bind the terminal's next connection. Unbound is sent at once if no Unbind
+        // follows, or if the leader's order closed this connection and the will is to be published. Otherwise the
+        // leader must first apply the Unbind, which may discard the will.
         let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
         let close_frames = CloseFrames {

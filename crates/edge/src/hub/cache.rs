@@ -1,4 +1,4 @@
-//! Caches push payloads by push id, so that each payload crosses the link to the leader only once.
+//! Caches push payloads by push id, so that the edge need not fetch a payload from the leader for each terminal.
 
 use cluster_proto::PushId;
 use lru::LruCache;

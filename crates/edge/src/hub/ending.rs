@@ -3,13 +3,14 @@
 use cluster_proto::EdgeMs;
 use fabric_core::link::EdgeLink;
 
-/// An edge that shuts down waits this long after its leader's last response, which is enough for an election.
+/// How long an edge that shuts down with uncommitted commands looks for a new leader, counted from the last
+/// leader's last response. This is enough for an election.
 const NEXT_LEADER_WAIT_MS: u64 = 5_000;
 /// The longest wait for the leader to read the exit announcement. A leader that misses the announcement
 /// declares the edge dead only after the lease has ended.
 const ANNOUNCEMENT_WAIT_MS: u64 = 500;
 
-/// The state of a link while the shards close all its connections.
+/// The hub's state while the shards close the connections of all terminals.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
     /// The number of shards that have not finished.

@@ -1,8 +1,9 @@
 //! Sends connects and disconnects as events, for apps that have enabled them. They share the publish lane with the
 //! messages of terminals, and none is dropped.
 //!
-//! The hub sends a connection's Unbind only after its disconnect event is committed. So the terminal's next
-//! connection, on any edge, is ordered after everything that this connection sent.
+//! The hub holds a connection's Unbind until its disconnect event is committed. So the terminal's next connection,
+//! on any edge, is ordered after everything that this connection sent. If the terminal reconnects to this edge,
+//! [`Events::admit`] may release the Unbind earlier.
 //!
 //! A connection that ends with uncommitted messages needs the same order, even without events. The hub then
 //! sends a `Mark`, a command that does nothing, and waits for its commit.
@@ -22,7 +23,8 @@ use super::{
 };
 use crate::messages::{BindAsk, ConnId};
 
-/// The maximum number of uncommitted events. Beyond it, terminals that would add more are refused.
+/// While this many events and `Mark`s are uncommitted, the hub refuses new connections of the apps that have
+/// enabled connection events.
 const WAITING_MAX: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
@@ -35,7 +37,7 @@ pub(super) struct Events {
     /// The frames that wait for the commit of a disconnect event or `Mark`, with that command's sequence
     /// number.
     held_close_frames: HashMap<(AppId, TerminalId), (u64, CloseFrames)>,
-    /// The Binds that wait behind an uncommitted disconnect event.
+    /// The Binds that wait behind an uncommitted disconnect event or `Mark`.
     binds: HashMap<(AppId, TerminalId), BindAsk>,
 }
 

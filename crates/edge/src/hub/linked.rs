@@ -1,4 +1,5 @@
-//! [`Linked`] is everything that belongs to one link: its terminals, and the requests that wait for its leader.
+//! [`Linked`] is the part of the hub that deals with the leader: the link, the bound terminals, and the requests
+//! that wait for a response. It lasts across links, and resets only some fields when a link is lost.
 //!
 //! [`Linked`] itself only routes messages to its fields, each of which handles one kind of request. An
 //! operation that needs many fields borrows them through a short-lived struct such as [`Binder`].
@@ -436,7 +437,7 @@ impl Linked {
         self.deliverer(cx).bundle(all, ahead_ms);
     }
 
-    /// Handles a control frame that concerns this link's apps, terminals or logins, and returns any other.
+    /// Handles a control frame that concerns apps, terminals or logins, and returns any other.
     pub(super) fn handle_control(&mut self, cx: &mut Context, frame: LeaderControl) -> Option<LeaderControl> {
         match frame {
             LeaderControl::Unbind { terminal, app, epoch, reason } => {

@@ -10,7 +10,7 @@
 //! [`net::link`]).
 //!
 //! [`Hub`] owns the state of the whole edge: [`settings`], readiness, [`leaving`], shutdown and the [`sys`] topics.
-//! Everything that belongs to the link to one leader is in [`Linked`].
+//! [`Linked`] has the link, the bindings and the requests to the leader.
 
 mod bindings;
 mod binds;
@@ -403,8 +403,7 @@ impl Hub {
         self.cx.shared.set_apps(welcome.apps);
         // The new leader sends its own list of other edges, if there are any.
         self.cx.shared.set_peers(Vec::new());
-        // Report whether the edge accepts terminals before the resume. If the edge is drained, the leader
-        // then says so before the link is live.
+        // Send `Intake` before the resume. A drained edge then gets the leader's `Drained` before the link is live.
         self.leaving.leader_changed();
         self.advance_leaving();
         self.report_public_tls();

@@ -477,8 +477,9 @@ impl Publisher<'_> {
                     self.cx.count_dropped("taken-over");
                     self.transients.relayed(self.cx, conn, request, message.order);
                 }
-                // The leader sends only `Unavailable` after the deliveries of the publisher's earlier
-                // messages. After any other refusal, relaying this message could overtake them, so drop it.
+                // Of the refusals that get here, only `Unavailable` is ordered after the deliveries of the
+                // publisher's earlier messages. After any other refusal, this message could overtake those
+                // deliveries if it were relayed, so drop it.
                 Err(reason)
                     if reason != RefuseReason::Unavailable
                         && self.link.cluster_has(Feature::LoggedRefusals) =>

@@ -21,7 +21,7 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct Transients {
-    /// The number of frames sent on the transient stream of this connection.
+    /// The number of frames sent on the transient stream of the current link.
     sent: u64,
     /// The value of `sent` at the last fence.
     fenced: u64,

@@ -1,8 +1,9 @@
 //! The edge's side of the link to the leader, as a state machine without I/O. It finds the leader, resumes, sends
 //! heartbeats, and resends commands that have had no response.
 //!
-//! The edge detects a lost leader by counting missed heartbeats, not by elapsed time. After a process pause, the caller
-//! must read the waiting responses and then its clock before it does other work.
+//! The edge gives up a live link when several heartbeats have had no response, or when its lease ends. Responses
+//! may be waiting unread after a process pause. The caller must therefore pass them to
+//! [`EdgeLink::handle_control`], and then call [`EdgeLink::handle_timeout`], before it does other work.
 //!
 //! If `Welcome::applied` lacks receipts whose commit a leader has confirmed, the log has lost entries. The
 //! edge then ends its incarnation.
@@ -61,7 +62,7 @@ pub struct EdgeLinkOptions {
     pub seeds: Vec<String>,
     /// The random seed for the backoff's jitter and for the choice of the first address in `seeds`.
     pub seed: u64,
-    /// The most PUBLISH packets that may wait for their commit. At this limit, publishers are slowed down.
+    /// The number of commands in the publish lane at which [`EdgeLink::publish`] refuses further ones.
     pub publishes_max: usize,
     /// The most binds and subscription changes that may wait for a reply. Further ones are refused.
     pub requests_max: usize,
@@ -389,14 +390,15 @@ impl EdgeLink {
         }
     }
 
-    /// Queues a PUBLISH for the log, and returns the sequence number that it passes to `build`. Returns `None` if the
-    /// lane is full; the caller must then stop reading from publishers.
+    /// Queues a command in the publish lane, and returns the sequence number that was passed to `build`. Returns
+    /// `None` if the lane is full.
     pub fn publish(&mut self, build: impl FnOnce(u64) -> Publish) -> Option<u64> {
         self.publishes.push(build).inspect(|_| self.send_publishes())
     }
 
-    /// Queues the end of a QoS 2 exchange for the log, even if the lane is full. Neither version of MQTT can refuse
-    /// PUBREL, and each publisher has a bounded number of open exchanges.
+    /// Like [`Self::publish`], but queues the command even if the lane is full. The caller must bound these
+    /// commands itself. For example, neither version of MQTT can refuse PUBREL, but each publisher has a bounded
+    /// number of open exchanges.
     pub fn publish_anyway(&mut self, build: impl FnOnce(u64) -> Publish) -> u64 {
         let seq = self.publishes.push_anyway(build);
         self.send_publishes();

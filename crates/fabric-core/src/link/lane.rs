@@ -16,9 +16,9 @@ pub const SESSION_REQUESTS_MAX: usize = 256 * 1024;
 /// A queue of commands, numbered from 1 without gaps and sent in order. Each new link resends a command until
 /// it is *answered*, that is, until the leader's response has arrived.
 ///
-/// `first <= sent + 1 <= first + kept.len()`: the commands before `first` are answered, and those after `sent` have not
-/// been sent on the current link. Responses may arrive out of order. An answered command leaves an empty slot until all
-/// earlier ones are answered too.
+/// The commands before `first` are answered, and those after `sent` have not been sent on the current link. `sent`
+/// never exceeds the last command's number. Responses may arrive out of order. An answered command leaves an empty
+/// slot until all earlier ones are answered too.
 #[derive(Clone, Debug)]
 pub struct Lane<T> {
     kept: VecDeque<Option<T>>,

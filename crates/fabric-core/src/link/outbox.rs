@@ -107,9 +107,9 @@ impl Outbox {
 
     /// Adds a step of a QoS 2 exchange, and returns the sequence number of its batch.
     ///
-    /// A terminal may get several copies of a push, one per Subscription Identifier. The steps that begin
-    /// these copies stay in one batch, so they are committed together. Otherwise a resumed session could take
-    /// a copy whose step was never committed for one that is finished.
+    /// A terminal may get several copies of a push, one per Subscription Identifier. The steps that begin these
+    /// copies stay in one batch, so they are committed together. Otherwise a resumed session could treat a copy as
+    /// finished although its step was never committed.
     pub fn add_step(&mut self, step: ExchangeStep) -> u64 {
         let is_copy = |last: &ExchangeStep| {
             let (last, step) = (last.without_identifier(), step.without_identifier());

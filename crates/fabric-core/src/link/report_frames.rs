@@ -7,7 +7,8 @@ use cluster_proto::{
     link::{BindingReport, EdgeControl, FilterDelta, HeldForShare},
 };
 
-/// The most items per frame. Even with the longest ids and filters, a frame stays far below the size limit.
+/// The most bindings, filters or held pushes of shares in one frame. Even with the longest ids and filters, a frame
+/// stays far below the size limit.
 const FRAME_ITEMS_MAX: usize = 1_000;
 /// The size of terminal sets, in bytes, at which a frame is full.
 const RESUME_SETS_LEN_MAX: usize = 1024 * 1024;

@@ -25,9 +25,9 @@ const BATCH_MAX: u64 = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyParts;
 
-/// The session requests that have no reply yet. Binds, unbinds and subscription changes are *kept*: a new
-/// link resends them in their original order. The senders of other requests, such as reads, retry themselves.
-/// `Subscribe` and `Unsubscribe` are also numbered in the `Session` lane.
+/// The session requests that have no reply yet. Binds, unbinds and subscription changes are *kept*: a new link
+/// resends them in their original order. Other requests, such as reads, are not resent: the caller must repeat
+/// them. `Subscribe` and `Unsubscribe` are also numbered in the `Session` lane.
 #[derive(Clone, Debug)]
 pub struct Requests {
     kept: BTreeMap<u64, SessionRequestBody>,
@@ -179,7 +179,7 @@ impl Requests {
         }
     }
 
-    /// Replaces an abandoned `Bind` that was already sent with an `Unbind`.
+    /// Turns a `Bind` that was sent and then abandoned into an `Unbind`.
     ///
     /// Resending the `Bind` could take over a newer connection of the terminal. Dropping it is not enough,
     /// because the leader may have attached the session to the ended connection. If the leader has not, the
@@ -241,9 +241,9 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     )
 }
 
-/// Returns whether a request must wait for the commit of the earlier receipts. If the request ends a session
-/// or share first, acknowledged pushes would count as dropped. If the session persists, its next connection
-/// would receive them again.
+/// Returns whether a request must wait for the commit of the earlier receipts. If the request overtook them and
+/// ended a session or share, acknowledged pushes would count as dropped. If the session persisted instead, its next
+/// connection would receive those pushes again.
 pub(super) fn follows_receipts(body: &SessionRequestBody) -> bool {
     matches!(body, SessionRequestBody::Unbind(_) | SessionRequestBody::Unsubscribe(_))
 }

@@ -23,7 +23,7 @@ use self::{
 use super::{bindings::Bindings, context::Context, link::Link};
 use crate::messages::{ShownPushIds, ToShard};
 
-/// The maximum number of unanswered lookups of each kind. The leader serves them on its own thread.
+/// The maximum number of unanswered lookups of each kind. It is low, because the leader's actor serves them itself.
 const UNDER_WAY_MAX: usize = 4;
 
 #[derive(Debug, Default)]
