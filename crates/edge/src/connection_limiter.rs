@@ -7,8 +7,8 @@
 //! ```
 //! Refused connections are counted in a metric, and logged at a limited rate.
 //!
-//! This module has the lock that shards share. A connection takes it twice when it opens and once when it closes, each
-//! time for one table lookup.
+//! All shards share this module's lock. An accepted connection takes it at most twice when it opens and once when it
+//! closes, usually for one table lookup.
 
 use std::{
     collections::HashMap,
@@ -45,7 +45,8 @@ pub struct ConnectionLimits {
     pub connect_rate_per_address: u32,
     /// The maximum number of open connections per source address.
     pub connections_per_address: usize,
-    /// The maximum number of connections per listener that are in their PROXY, TLS or WebSocket handshake.
+    /// The maximum number of connections per listener that are in their PROXY, TLS or WebSocket handshake. An HTTP
+    /// connection to the inbox counts until it closes.
     pub handshakes_max: usize,
 }
 

@@ -26,8 +26,9 @@ pub(crate) struct Interest {
 pub(crate) struct TopicHashes([usize; 3]);
 
 impl TopicHashes {
-    /// Returns `None` for a retained message, which goes to every shard with any subscriber. A subscription in progress
-    /// may receive only the previously retained message, and must not miss this one.
+    /// Returns `None` for a retained message, which goes to every shard with any subscriber. The reason is that a
+    /// subscription which is just being added may read the topic's previous retained message, and then depends on this
+    /// live delivery for the new one.
     pub(crate) fn of(message: &Message) -> Option<Self> {
         (!message.retain).then(|| Self::at(message.app, &message.topic))
     }

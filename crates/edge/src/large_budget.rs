@@ -12,7 +12,7 @@ use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT};
 /// While this many bytes are charged, no further large packet is read. One packet may exceed the budget, so that no
 /// size starves. The total stays below the 64 MiB that may wait for the leader's log.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// The connection of a large packet that arrives more slowly is closed.
+/// The minimum average rate at which a large packet must arrive. Below it, the connection is closed.
 const BYTES_PER_MS_MIN: usize = 10;
 /// How far a large packet may fall behind [`BYTES_PER_MS_MIN`].
 const GRACE_MS: u64 = 30_000;
@@ -75,7 +75,7 @@ impl Arriving {
         Self { since_ms: now_ms, _charge: charge }
     }
 
-    /// Returns when more than `received` bytes must have arrived.
+    /// Returns the deadline for the packet's next bytes, given that `received` bytes have arrived.
     pub(crate) fn due_ms(&self, received: usize) -> EdgeMs {
         self.since_ms.saturating_add(GRACE_MS + (received / BYTES_PER_MS_MIN) as u64)
     }

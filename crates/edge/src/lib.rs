@@ -5,8 +5,8 @@
 //!  terminals ══════════  shard 1 ─┼────────── hub ───┤  (QUIC; channels within a process)
 //!  terminals ══════════  shard n ─┘                  └─
 //! ```
-//! - `shard`: one thread each, with its own listeners, connections, sessions and subscriptions. As many other threads
-//!   perform the handshakes.
+//! - `shard`: one thread each, with its own listeners, connections, sessions and subscriptions. The handshakes run on a
+//!   separate pool with the same number of threads.
 //! - `hub`: one task, which owns the link's state machine, the bindings, the payload cache and the receipts.
 //! - [`stepped`]: the same hub and shards without threads or sockets, for the simulation.
 //! - [`codec`]: decodes and encodes MQTT packets.
@@ -21,8 +21,8 @@
 //! - `metrics`: all metrics of an edge; `log_limiter`: rate limits log lines about enforced limits.
 //! - `timing`: measures the time from accepting a push to writing it.
 //!
-//! A connection stays on one shard. Shards share only the lock that admits new connections. A shard checks the edge's
-//! lease before it takes a delivery, and again before it writes one.
+//! A connection stays on one shard. Shards take shared locks to admit connections and check logins, but not to deliver
+//! untraced messages. A shard checks the edge's lease before it takes a delivery, and again before it writes one.
 //!
 //! The protocol logic is in `fabric_core`: `mqtt::Session` for a terminal, and `link::EdgeLink` for the link.
 
@@ -180,7 +180,8 @@ pub trait Configuration: fmt::Debug + Send + Sync {
     /// Gives [`Listeners::tls`] the rules for client certificates, and returns the limits. The hub calls this when the
     /// settings have changed, before it admits another terminal, so it must not block.
     ///
-    /// The edge keeps its first `connections_max`, `drain_notice`, `probes_logins` and `payload_cache_bytes`.
+    /// The edge reads `connections_max`, `drain_notice`, `probes_logins` and `payload_cache_bytes` only when it starts,
+    /// and ignores later values.
     fn apply(&self, shared: Arc<SharedSettings>) -> Limits;
 
     /// Returns what the node's own configuration sets, for the leader.
@@ -360,7 +361,8 @@ impl EdgeHandle {
     }
 
     /// Redirects terminals as fast as the other edges accept them, and fast enough to finish `within` this time.
-    /// Returns when [`Self::drain`] may close the rest at once, because few remain or no other edge is left.
+    /// Returns when [`Self::drain`] may close the rest at once, because few remain, no other edge is left, or the time
+    /// is up.
     pub async fn leave(&self, within: Duration) {
         let (done, left) = oneshot::channel();
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);

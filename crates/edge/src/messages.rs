@@ -58,7 +58,8 @@ pub(crate) enum ToShard {
     FiltersConfirmed(ConnId, RequestNo),
     /// The response to [`ToHub::RenewWill`].
     WillRenewed(ConnId),
-    /// The response to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
+    /// The response to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`], or the refusal of a
+    /// [`ToHub::Relay`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
     /// The responses to [`ToHub::Bundle`].
     PublishedAll(Vec<(Requester, PublishResult)>),
@@ -138,7 +139,7 @@ pub(crate) enum Leave {
 pub(crate) enum ShardDelivery {
     /// A push for terminals of this shard.
     Push(PushPart),
-    /// The shard decodes the messages, so that the same thread allocates and frees them.
+    /// Several small pushes. The shard decodes their messages, so that the same thread allocates and frees them.
     Bundle(BundleTimes, Bundle<DirectPart>),
     /// A page of the pushes that one terminal is owed.
     Owed {
@@ -175,7 +176,7 @@ pub(crate) struct BoundPart {
     pub(crate) outbound: Vec<Queued<Outgoing>>,
     /// Whether the will or messages of an earlier connection may still be in transit.
     pub(crate) follows: bool,
-    /// The retained messages that the earlier connection had not been written yet.
+    /// The retained messages that were still to be written when the earlier connection ended.
     pub(crate) retained: Vec<RetainedRest>,
 }
 
@@ -261,7 +262,8 @@ pub(crate) struct BundledPublishes {
     pub(crate) chained: u64,
     /// The options of the messages, up to the last one that has any.
     pub(crate) options: Vec<Option<PublishOptions>>,
-    /// These follow the messages, which may name their exchanges as [previous](PublishOptions::previous).
+    /// The PUBRELs are logged after the messages, because a message may name the exchange that a PUBREL ends as its
+    /// [previous](PublishOptions::previous) exchange.
     pub(crate) pubrels: Option<PubRels>,
 }
 
@@ -343,7 +345,8 @@ pub(crate) enum ToHub {
     Fence(TerminalId),
     /// A QoS 0 PUBLISH that its app wants as an event.
     Event { conn: ConnId, terminal: TerminalId, message: Outgoing },
-    /// Below level 8: a retained QoS 0 PUBLISH to store, with its expiry. There is no response.
+    /// A retained QoS 0 PUBLISH to store, with its expiry. There is no response. Used below level 8 or if
+    /// `ordered_qos0` is off; otherwise such a message is sent as [`Self::Relay`].
     Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
     /// Requests a page of retained messages.
     Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
@@ -387,7 +390,7 @@ pub(crate) enum ToHub {
     AllClosed,
 }
 
-/// A template at the front of a session's queue.
+/// A request for a terminal's values for the template that is at the front of its session's queue.
 #[derive(Debug)]
 pub(crate) struct ValuesRequest {
     pub(crate) conn: ConnId,

@@ -8,7 +8,7 @@ use cluster_proto::AppId;
 use fabric_core::mqtt::CloseCause;
 use metrics::{counter, gauge};
 
-/// Open connections, from TCP accept to close.
+/// Open connections, from the end of their PROXY, TLS and WebSocket handshakes until they close.
 pub(crate) const CONNECTIONS: &str = "carillon_edge_connections";
 /// Terminals that are bound to this edge.
 pub(crate) const BINDINGS: &str = "carillon_edge_bindings";
@@ -72,7 +72,7 @@ pub(crate) const FETCHES: &str = "carillon_edge_payload_fetches_total";
 pub(crate) const CACHE_BYTES: &str = "carillon_edge_payload_cache_bytes";
 
 /// A counter for per-message events. All shards share the underlying counter and would contend for its cache line, so
-/// each shard adds locally and flushes once per turn of its event loop.
+/// each shard adds locally and flushes at the end of each batch of work.
 pub(crate) struct Gathered {
     counter: metrics::Counter,
     unflushed: u64,
@@ -129,7 +129,7 @@ pub(crate) struct ShardCounters {
     pub(crate) app_receipts_ignored: metrics::Counter,
     pub(crate) bytes_in: Gathered,
     pub(crate) bytes_out: Gathered,
-    /// The counts of this turn.
+    /// The counts since the last flush.
     by_app: BTreeMap<(AppId, AppEvent), u64>,
 }
 
@@ -154,7 +154,7 @@ impl ShardCounters {
         }
     }
 
-    /// Flushes the counts of this turn to the shared counters.
+    /// Flushes the local counts to the shared counters.
     pub(crate) fn tell(&mut self) {
         let Self { delivered, published, receipts, bytes_in, bytes_out, .. } = self;
         for counter in delivered.iter_mut().chain(published).chain([receipts, bytes_in, bytes_out]) {

@@ -1,5 +1,6 @@
-//! The state that the hub and the shards share. It is read without locks. The hub writes it, except for the counters
-//! and filters that each shard keeps for itself, and the count of connections.
+//! The state that the hub and the shards share. The hub writes most of it. Shards write their own counters and Bloom
+//! filters, the counts of connections and redirects, and the budget for large messages. Reads take no lock, except in
+//! parts that have their own, such as the connection limiter and the logins.
 
 use std::{
     collections::HashMap,
@@ -37,7 +38,8 @@ pub(crate) struct EdgeShared {
     pub(crate) logins: Arc<Logins>,
     /// The terminal ids of all bridges, which no client may use.
     pub(crate) bridge_ids: ArcSwap<Vec<(AppId, TerminalId)>>,
-    /// The link that brings the keys, apps and logins. Other state of a link is reached through `Linked`.
+    /// The state of the link over which the keys, apps and logins arrive, for authentication and the HTTP inbox. The
+    /// hub and the shards otherwise reach it through their `Linked`.
     pub(crate) link: Arc<SharedLink>,
     draining: AtomicBool,
     /// Whether the edge refuses each CONNECT with a redirect to another edge.
@@ -145,7 +147,7 @@ impl EdgeShared {
         self.limits.store(limits);
     }
 
-    /// Returns what the TLS listeners check, or `None` if they are not served.
+    /// Returns the current TLS configuration for terminals, or `None` if the edge does not serve TLS.
     pub(crate) fn terminal_tls(&self) -> Option<Arc<Terminals>> {
         self.tls.as_ref()?.terminals()
     }

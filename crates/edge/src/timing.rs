@@ -70,7 +70,8 @@ impl Written {
 
     #[cold]
     fn add_traced(&mut self, traced: &Arc<Traced>) {
-        // The previous terminal may have taken a whole window of the same pushes.
+        // Search one window's worth of entries: the previous terminal may have been written that many pushes, and this
+        // terminal is likely to get the same ones.
         match self
             .traced
             .iter_mut()

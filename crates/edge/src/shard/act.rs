@@ -264,9 +264,9 @@ impl<T: Transport> Shard<T> {
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
     }
 
-    /// Clears the record of undelivered retained messages, which this connection has resumed. If the edge
-    /// were lost before this connection replaced the record, the next one would receive those messages again.
-    /// The hub requests the first page only after the commit.
+    /// Clears the stored record of undelivered retained messages, because this connection now delivers them. If the
+    /// record stayed and the edge were lost, the terminal's next connection would receive those messages again. The hub
+    /// requests their first page only after the clearing is committed.
     pub(super) fn take_retained(&mut self, slot: u32) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
         let left = Box::new(RetainedLeft { no, bind_no, rest: Vec::new() });

@@ -69,8 +69,8 @@ impl<T: Transport> Shard<T> {
         self.decide(slot, Purpose::Renew, attempt, own);
     }
 
-    /// Returns the input for the login steps, or `None` if no step applies or the password is a credential of
-    /// this cluster. `own` is the result of the shard's own check of that credential.
+    /// Returns the input for the login steps, or `None` if no step applies. `own` is the result of checking the
+    /// password as a credential of this cluster. A password goes to the steps only if that result is `BadCredential`.
     fn attempt(
         &self,
         slot: u32,

@@ -36,8 +36,8 @@ pub(crate) struct Connection<T> {
     pub(super) progress_ms: EdgeMs,
     /// Whether packets in `unread` wait for the output to shrink.
     pub(super) is_paused_by_output: bool,
-    /// Whether decoding was paused at a tick, other than by a rate limit or a full output, and there has been
-    /// no regular read since.
+    /// Whether a tick found the connection waiting for the leader, and there has been no regular read since. A pause
+    /// for a rate limit, a large packet or a full output does not set this.
     pub(super) has_stalled_long: bool,
     /// Set once the connection is about to be closed: how many more reads it gets. Those reads ignore the
     /// rate limit and a full output. See [`super::last_packets`].
@@ -64,9 +64,9 @@ pub(super) enum Ready {
 }
 
 impl<T: Transport> Connection<T> {
-    /// Returns whether the socket should be read. It is not read while packets wait for the leader, for the
-    /// rate limit or for a full output, so that TCP flow control slows the terminal down. A closing
-    /// connection is read only to detect its end.
+    /// Returns whether the socket should be read. It is not read while packets wait for the leader, for the rate limit
+    /// or for a full output, so that TCP flow control slows the terminal down. Two kinds of connection are read only to
+    /// detect their end: a closing one, and one that has waited for its CONNACK since a link was lost.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
@@ -115,7 +115,7 @@ impl<T: Transport> Connection<T> {
         })
     }
 
-    /// Returns when more of a large packet must have arrived, if one is being read.
+    /// Returns the deadline for the next bytes of a large packet, if one is being read.
     #[inline]
     pub(super) fn large_packet_due_ms(&self) -> Option<EdgeMs> {
         let arriving = self.meter.as_ref()?.arriving.as_ref().filter(|_| self.may_decode())?;

@@ -47,8 +47,8 @@ impl<T: Transport> Shard<T> {
         self.set_claim(slot, whose, is_proven);
     }
 
-    /// Returns the app that the user name of a CONNECT selects. No user name selects the default app, unless
-    /// there are login steps: the client may then belong to any app.
+    /// Returns the app that the user name of a CONNECT selects. A client without a user name belongs to the default
+    /// app, unless there are login steps: its app is then unknown.
     fn named_app(&self, credentials: &Credentials) -> Option<AppId> {
         match credentials.user_name.as_deref() {
             Some("default") => Some(AppId::DEFAULT),

@@ -1,5 +1,5 @@
-//! Reports a PUBLISH to a topic that the terminal may not use, and applies the app's setting to drop it or to
-//! disconnect.
+//! Reports a PUBLISH to a topic that the terminal may not use, and tells sessions whether their app's setting is to
+//! drop such a PUBLISH or to disconnect.
 
 use super::{Shard, Transport};
 

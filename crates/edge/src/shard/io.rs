@@ -1,5 +1,5 @@
 //! Reads from and writes to the sockets of a shard, passes decoded packets to their sessions, and handles timeouts.
-//! Each socket is written once per batch.
+//! Output is collected during a batch and written at its end, usually with one write per socket.
 
 use std::io;
 

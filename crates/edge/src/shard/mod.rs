@@ -11,10 +11,11 @@
 //! - [`publishing`]: forwards what terminals publish.
 //! - [`to_hub`]: merges publishes and receipts for the hub.
 //! - [`stalled`]: handles connections that make no progress.
-//! - [`last_packets`]: reads a connection once more before it is closed.
+//! - [`last_packets`]: reads the remaining input of a connection that is taken over, kicked or redirected.
 //! - [`admit`]: authenticates and authorises connections.
 //! - [`settings`]: follows changes of the limits and of the rules for client certificates.
-//! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`], a [`series`] at once.
+//! - [`fanout`]: passes the leader's deliveries to sessions. [`linked`] finds a terminal's session, and [`series`]
+//!   groups consecutive pushes.
 //! - [`metadata`] and [`recalls`]: deliver push metadata and recall notices to the terminals that request them.
 //! - [`transients`]: delivers QoS 0 messages, a [`burst`] at a time, to [`subscriptions`] and [`siblings`].
 //! - [`inbox`]: handles messages from the hub and from other shards.

@@ -12,9 +12,9 @@ use crate::messages::PushPart;
 const SERIES_LEN_MAX: usize = QUEUED_PER_TERMINAL_MAX / 2;
 
 impl<T: Transport> Shard<T> {
-    /// Returns whether a push may join a series. A push with best-effort subscribers may not. A series visits
-    /// only its targets, and a best-effort subscriber of this push may be a target of the adjacent ones. It
-    /// would receive them out of order.
+    /// Returns whether a push may join a series: it must be ordinary, and have its payload, several targets, and no
+    /// best-effort subscriber on this shard. Such a subscriber could be a target of other pushes in the series, and
+    /// would receive its copy of this push out of order.
     pub(super) fn fits_a_series(&mut self, part: &PushPart) -> bool {
         let Some(message) =
             part.message.as_ref().filter(|_| part.targets.len() > 1 && !part.head.is_urgent())

@@ -21,7 +21,8 @@ impl<K> Wheel<K> {
         Self { buckets: (0..TICKS).map(|_| Vec::new()).collect(), tick_ms, tick: now_ms.0 / tick_ms }
     }
 
-    /// Schedules `key` for the first tick at or after `at_ms`, within one turn of the wheel. Returns that tick's time.
+    /// Schedules `key` for the first tick at or after `at_ms`, or for the last bucket if that is earlier. Returns the
+    /// time of the chosen tick.
     pub(crate) fn arm(&mut self, key: K, at_ms: EdgeMs) -> EdgeMs {
         let wanted = at_ms.0.div_ceil(self.tick_ms);
         let tick = wanted.clamp(self.tick, self.tick + TICKS as u64 - 1);
