@@ -121,7 +121,7 @@ pub struct BindingReport {
     pub no: Option<TerminalNo>,
     /// The binding's epoch. If two edges report the same terminal, the higher epoch wins.
     pub epoch: Epoch,
-    /// The last push that the edge queued for the terminal. Catching up continues after it.
+    /// The last ordinary push that the edge queued for the terminal. Catching up continues after it.
     pub after: PushId,
     /// Whether the terminal takes `Deliver::Push` frames. Otherwise it is catching up, and will pull.
     pub live: bool,
@@ -215,8 +215,8 @@ pub enum LeaderControl {
     /// The maximum number of subscriptions per session, for each app that sets one. Sent on a new link and after every
     /// change. Needs [`Level::V0_2`].
     SubscriptionQuotas(Vec<(AppId, u32)>),
-    /// Whether the edge is drained. Sent when the edge's last [`Intake`] says otherwise. Needs
-    /// [`Level::V0_2`].
+    /// Whether the edge is drained. Sent when this differs from what the edge last reported in its [`Intake`].
+    /// Needs [`Level::V0_2`].
     Drained(bool),
     /// Instructs the edge to disconnect and redirect some terminals. Needs [`Level::V0_2`].
     SendAway(SendAway),

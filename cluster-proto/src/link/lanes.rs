@@ -53,7 +53,7 @@ pub struct ExchangeStep {
 pub enum Step {
     /// Assigns the packet id to a push. PUBLISH is written after the commit.
     Begin {
-        /// The push. For a retained message it is 0, which is no push's id, and only the packet id is stored.
+        /// The id of the push, or of a [retained message](PushId::retained).
         push: PushId,
         /// The number to put in the receipt: the terminal's, or its share's.
         target: TerminalNo,
@@ -72,9 +72,9 @@ pub enum Step {
         /// The copy's place among the push's QoS 2 copies.
         place: CopyPlace,
     },
-    /// The terminal has refused a copy of the push. Removes the mark "last" from the exchange of the last
-    /// copy, so that a resumed session reports the push as sent instead of delivered. Needs
-    /// [`crate::Level::V0_4`].
+    /// The terminal has refused a copy of the push. This step changes the [`CopyPlace`] of the last copy so that it
+    /// is no longer recorded as the last. A resumed session then reports the push as sent instead of delivered.
+    /// Needs [`crate::Level::V0_4`].
     MarkIncomplete,
 }
 
@@ -145,7 +145,8 @@ pub struct Committed {
 pub struct Publish {
     /// The sequence number in [`super::Lane::Publish`].
     pub seq: u64,
-    /// The publishing terminal, for logs and for the No Local option of clients without a number.
+    /// The publishing terminal. The leader names it in events, keeps its messages in order, and refuses those of a
+    /// connection that a takeover has replaced.
     pub terminal: TerminalId,
     pub body: PublishBody,
 }
@@ -426,7 +427,7 @@ pub struct Fetch {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Payload {
     pub push: PushId,
-    /// The message; `None` if the push has been purged or has expired.
+    /// The message; `None` if the tables no longer have it, for example because the push was purged.
     pub message: Option<Message>,
 }
 

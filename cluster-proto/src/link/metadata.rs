@@ -17,8 +17,8 @@ pub enum Lookup {
     /// Asks for the recalls after this position in the sequence of all recalls. The leader responds once
     /// there is a new recall. For `None`, it responds at once with the current position.
     Recalls(Option<u64>),
-    /// Compares what terminals report with their profiles, and commits what differs. An edge has one of these under way
-    /// at a time, with at most [`LOOKUP_IDS_MAX`] reports.
+    /// Compares what terminals report with their profiles, and commits what differs. An edge has one such request
+    /// outstanding at a time, with at most [`LOOKUP_IDS_MAX`] reports.
     Profiles(crate::AppId, Vec<(TerminalNo, crate::profile::ProfileChange)>),
     /// The tags of each terminal that the template of a push or wave uses. Needs [`crate::Level::V0_4`].
     Values(Vec<(TerminalNo, PushId)>),

@@ -79,7 +79,7 @@ pub enum StreamHeader {
 pub enum Lane {
     /// Session changes: subscribe and unsubscribe.
     Session,
-    /// What terminals publish: QoS 1 and 2 messages, retained messages and PUBREL.
+    /// The commands in [`PublishBody`], such as terminals' QoS 1 and 2 messages, retained messages and PUBREL.
     Publish,
     /// Receipts, and the steps of outbound QoS 2 exchanges.
     Receipts,

@@ -1,4 +1,5 @@
-//! The frames of the link's session stream: an edge's requests about one terminal, and the leader's replies.
+//! The frames of the link's session stream: an edge's requests about terminals and their sessions, and the leader's
+//! replies.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +10,7 @@ use crate::{
     login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
 };
 
-/// A request from an edge about one terminal's session. Replies may arrive in any order.
+/// A request from an edge, usually about one terminal's session. Replies may arrive in any order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SessionRequest {
     /// A number that the edge chooses, and that the reply echoes.
@@ -188,7 +189,8 @@ pub struct Bind {
     pub app: AppId,
     /// The client id, or the id that the edge assigned.
     pub terminal: TerminalId,
-    /// The terminal number from the credential; `None` for anonymous clients.
+    /// The terminal number from the credential; `None` if the client presented no credential, as with a login step
+    /// or an anonymous client.
     pub no: Option<TerminalNo>,
     /// When the credential was issued, in seconds since the Unix epoch; 0 if anonymous.
     pub credential_issued_at: u64,

@@ -187,9 +187,10 @@ pub struct Credentials {
     pub client_id: Option<TerminalId>,
     /// A random id for a client that has none.
     pub assigned_id: TerminalId,
-    /// The app's name, if given.
+    /// The User Name, if given: the app's name, or a user name for a login step.
     pub user_name: Option<String>,
-    /// The credential, if given: the password, or the data of enhanced authentication.
+    /// A credential or a secret for a login step, if given. It is the Password, or the data of enhanced
+    /// authentication.
     pub password: Option<Bytes>,
 }
 
@@ -302,8 +303,8 @@ pub struct Delivery<M> {
     pub push: Option<PushId>,
     /// See [`super::size::OwnProperties::masks_metadata`].
     pub masks_metadata: bool,
-    /// The push id, even if the terminal has not requested it in `push`. It is 0 for a retained message or a
-    /// message without status.
+    /// The push id. Unlike `push`, it is set even if the terminal has not requested push ids. It is 0 for a
+    /// retained message or a message without status.
     pub id: PushId,
 }
 

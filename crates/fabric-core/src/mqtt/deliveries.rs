@@ -48,8 +48,8 @@ use super::{action::Queued, held::Matching, in_flight::Window, lazy_deque::LazyD
 /// How the session learns of pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feed {
-    /// The session neither queues nor pulls pushes. Either the terminal has no number yet, or the link was
-    /// lost while the terminal was not live.
+    /// The session neither queues nor pulls pushes. The terminal has no number yet, or the link was lost while the
+    /// terminal was not live, or the edge has discarded its pushes because the link is ending.
     Off,
     /// The terminal is owed more than is queued. A pull follows when the queue has room.
     Behind,
@@ -125,7 +125,8 @@ impl<M> Waiting<M> {
         self.queued.shared.map(|shared| shared.share)
     }
 
-    /// Returns whether the delivery is in the window or resumed, so that nothing may overtake it.
+    /// Returns whether the delivery is in the window or resumed. Urgent pushes and retained messages do not
+    /// overtake such a delivery.
     fn is_begun(&self) -> bool {
         self.packet_id.is_some() || self.origin == Origin::Resumed
     }
@@ -194,7 +195,8 @@ pub(super) struct Deliveries<M> {
 /// that reaches each push of its backlog just before the expiry would get nothing: each push would expire
 /// during that commit.
 const BEGUN_WITHIN_MS: u64 = 500;
-/// The queue length at which the next page is requested, so that it arrives before the queue is empty.
+/// The next page is requested when at most this many of the terminal's own pushes are queued, so that it arrives
+/// before the queue is empty.
 const PULL_BELOW: usize = QUEUED_PER_TERMINAL_MAX / 2;
 const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 /// Replaces `PULL_BELOW` while urgent pushes may be missing, so that the pull for them does not wait until
@@ -566,7 +568,7 @@ impl<M> Deliveries<M> {
         self.queue.to_mut().push_back(waiting);
     }
 
-    /// Returns a message to the front of the queue, because some of its copies are not written yet.
+    /// Puts a message back at the front of the queue, because some of its copies are not written yet.
     pub(super) fn put_back(&mut self, waiting: Waiting<M>) {
         self.count(&waiting, 1);
         self.has_unordered_untracked |= matches!(waiting.origin, Origin::Untracked { .. });

@@ -8,7 +8,8 @@ use cluster_proto::{
 use super::action::{Action, Shared};
 use crate::subscriptions::{Filter, FilterTree, filter};
 
-/// The most subscriptions that are searched linearly. A session with more has an index.
+/// The most subscriptions that are searched linearly. A session with more has an index, and a pending SUBSCRIBE
+/// with more is assumed to match every topic.
 pub(super) const SEARCHED_MAX: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

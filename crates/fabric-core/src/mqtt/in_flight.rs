@@ -64,8 +64,8 @@ pub(super) struct PushCopy {
 pub(super) enum Progress {
     /// No copy was written.
     Unwritten,
-    /// An earlier connection began the exchanges without recording their Subscription Identifiers. This
-    /// connection has not assigned any yet.
+    /// An earlier connection began the exchanges without recording their Subscription Identifiers. This connection
+    /// has not matched the exchanges to identifiers yet.
     Resumed,
     /// An earlier connection began this exchange, and recorded its Subscription Identifier and its place
     /// among the copies.
@@ -90,9 +90,9 @@ impl InFlight {
     }
 }
 
-/// The deliveries that have a packet id. A new delivery is added only while there are fewer than `window`.
-/// Resumed deliveries and the copies of a push may exceed that number, but at most `window` of them are
-/// written and unfinished at a time.
+/// The deliveries that have a packet id. A new delivery is added only while there are fewer than `window`, or fewer
+/// than `shared_window` for a share's push with QoS 1. Resumed deliveries and the copies of a push may exceed these
+/// limits, but are written only while fewer than `window` deliveries are written and unfinished.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
     /// The deliveries, oldest first. Terminals acknowledge in this order ([MQTT-4.6.0-2]), so searches are short.
@@ -215,7 +215,7 @@ impl Window {
 
     pub(super) fn may_write(&self, packet_id: u16) -> bool {
         let ready = self.get(packet_id).is_some_and(|entry| entry.phase == Phase::Ready);
-        // Only resumed deliveries and copies can overfill the window.
+        // Only resumed deliveries, copies and the QoS 1 pushes of shares can exceed `window`.
         let crowded = self.entries.len() > usize::from(self.window);
         let written = || self.entries.iter().filter(|entry| entry.is_written()).count();
         ready && (!crowded || written() < usize::from(self.window))

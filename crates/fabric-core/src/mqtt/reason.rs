@@ -233,7 +233,7 @@ impl CloseCause {
     }
 }
 
-/// Why a CONNECT is refused before the leader is asked.
+/// Why the authentication of a CONNECT, or a re-authentication, has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AuthRefusal {
     /// No credential, or one that cannot be verified.

@@ -36,7 +36,7 @@ impl Ask {
     }
 }
 
-/// All asks of a session. Their number is bounded by its subscriptions.
+/// All asks of a session: at most one per subscription, plus those for single topics.
 ///
 /// One request is outstanding at a time, and the next page is requested only when the previous one is
 /// written. A terminal that does not read therefore holds at most one page in memory.
@@ -166,8 +166,8 @@ impl Asks {
         }
     }
 
-    /// Records that the last page was moved to its final place in the queue. The retained messages of `topics` stay
-    /// behind live values.
+    /// Records that the most recent page was moved to its final place in the queue. The retained messages of
+    /// `topics` stay behind live values.
     pub(super) fn placed(&mut self, topics: Vec<String>) {
         self.unplaced = None;
         if let Some(page) = &self.page {
@@ -184,8 +184,9 @@ impl Asks {
         }
     }
 
-    /// Records that a message of the last page has left the queue, and advances the page's position to `topic`. The
-    /// position never moves back, although a message that stayed behind a live value leaves out of topic order.
+    /// Records that a message of the most recent page has left the queue, and advances the page's position to
+    /// `topic`. The position never moves back, although a message that stayed behind a live value leaves out of
+    /// topic order.
     pub(super) fn written(&mut self, topic: &str) {
         self.unqueued(topic);
         if let Some(page) = &mut self.page
@@ -198,9 +199,9 @@ impl Asks {
     /// Returns what the next connection needs to continue: the position of each filter, and the
     /// [exceptions](RetainedRest::exceptions) to those positions.
     ///
-    /// `is_writing` means that messages of the last page are still queued. The next connection resumes some
-    /// queued retained messages as QoS 2 exchanges, and must not request them again. `recorded` has the
-    /// topics of those with `Origin::Retained`, and `trailing` of those with `Origin::Trailing`.
+    /// `is_writing` means that messages of the most recent page are still queued. The next connection resumes some
+    /// queued retained messages as QoS 2 exchanges, and must not request them again. `recorded` has the topics of
+    /// those with `Origin::Retained`, and `trailing` of those with `Origin::Trailing`.
     pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
         let page = self.page.as_ref().filter(|_| is_writing);
         let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);

@@ -70,7 +70,8 @@ pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule,
     }
 }
 
-/// Escapes `filter` for [`new`], so that no part of it is a placeholder. Stored rules never have this form.
+/// Escapes `filter` for [`new`], so that no part of it is a placeholder. [`parse`] refuses the escaped braces, so a
+/// rule that is written as text cannot contain them.
 pub fn literal(filter: &str) -> String {
     filter.replace('{', "{{")
 }

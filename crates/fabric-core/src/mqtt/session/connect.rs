@@ -16,7 +16,7 @@ use crate::mqtt::{
 };
 
 /// How many times the timeout for a binding may be restarted. A binding can take longer than one timeout: the
-/// leader may wait 10 s for the edge that served the terminal's previous connection, and must then commit
+/// leader waits up to 6 s, or 10 s after an election, for the edge of the previous connection, and must then commit
 /// that the edge is dead.
 const PROLONGATIONS_MAX: u8 = 3;
 

@@ -44,7 +44,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Handles the response to [`Action::Pull`], in dispatch order. `is_live` means that no further push is owed.
+    /// Handles the response to [`Action::Pull`]. `pushes` has the urgent ones first, and each priority in dispatch
+    /// order. `is_live` means that no further push is owed.
     pub fn handle_owed(
         &mut self,
         at: Moment,
@@ -272,9 +273,9 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        // A session that sends copies queues messages that another would write at once, so they go ahead of
-        // later pushes. The exception is a message that waits for a retained one. The retained message cannot
-        // overtake pushes that have a packet id, so it could never get in front of this message.
+        // A session that sends copies has to queue messages that other sessions write at once. Such a message goes
+        // ahead of later pushes, as if it had been written. A message that waits for a retained one does not: the
+        // retained message cannot overtake pushes that have a packet id, and so could never get in front of it.
         if cx.sends_copies()
             && matching != Matching::BestEffort
             && !is_early

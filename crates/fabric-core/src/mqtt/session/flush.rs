@@ -290,8 +290,8 @@ impl<M: MessageHandle> Live<M> {
                 0
             }
             Err(reason) => {
-                // If this member may not receive a share's push, it gives the push back for another member.
-                // It does not if an earlier connection may already have written the push.
+                // If this member may not receive a share's push, it gives the push back for another member. The
+                // push is dropped instead if an earlier connection may already have written it.
                 let is_resumed =
                     recorded && self.deliveries.window.get_mut(given).is_some_and(|entry| entry.resumed);
                 let returned = shared.filter(|_| is_refused && !is_resumed).map(Shared::not_written_outcome);

@@ -32,7 +32,8 @@ const LAST_MESSAGES_MAX: usize = 32 * 1024;
 /// packet id is compared with all earlier ones. Further messages are neither read nor acknowledged.
 const LAST_EXCHANGES_MAX: u16 = 4_096;
 
-/// A session whose CONNACK was sent. An idle one holds no heap memory except for its subscriptions.
+/// A session whose CONNACK was sent. An idle one holds no heap memory except for its subscriptions and topic
+/// aliases.
 #[derive(Debug)]
 pub(super) struct Live<M> {
     pub(super) no: Option<TerminalNo>,
@@ -87,7 +88,7 @@ pub(super) struct AwaitedReceipts {
     /// The earliest dropped push. Only later pushes wait for the commit, so that drops of urgent pushes cannot starve
     /// earlier ordinary ones.
     pub(super) first: PushId,
-    /// Whether the next pull waits too, because it would find the pushes of these receipts.
+    /// Whether the next pull waits too, because it would return pushes whose receipts are not committed yet.
     pub(super) delays_pull: bool,
 }
 

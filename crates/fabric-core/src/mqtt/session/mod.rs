@@ -60,7 +60,8 @@ pub struct SessionConfig {
     pub keep_alive_s_max: u16,
     /// The longest Session Expiry Interval. Before MQTT 5, sessions without Clean Session get this one.
     pub session_expiry_s_max: u32,
-    /// The largest inbound packet, unless [`Session::limit_packets`] lowers it. The decoder enforces it.
+    /// The largest inbound packet, unless the cluster's limit is lower. The caller's decoder enforces both limits,
+    /// and [`Session::limit_packets`] makes CONNACK announce the lower one.
     pub packet_len_max: u32,
     /// The edge's Receive Maximum: the most unfinished QoS 1 and 2 PUBLISH packets from one terminal.
     pub receive_maximum: u16,
@@ -107,9 +108,10 @@ impl Default for SessionConfig {
 pub struct Changed {
     pub no: TerminalNo,
     pub session: SessionId,
-    /// The log position of the change. Later pushes and retained messages reach the new subscriptions as live messages.
+    /// The number of the change's command, counted over the whole log. Later pushes and retained messages reach the
+    /// new subscriptions as live messages.
     pub index: u64,
-    /// The last push before the log position `index`; 0 if the leader does not report it.
+    /// The last push before the command `index`; 0 if the leader does not report it.
     pub after: PushId,
 }
 

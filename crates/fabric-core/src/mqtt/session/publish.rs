@@ -314,7 +314,8 @@ fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
         // No subscription could match this topic.
         Some(Reason::TOPIC_NAME_INVALID)
     } else if is_reserved && filter::is_own_topic(&publish.topic) {
-        // Receipts need no permission, and nothing else may be published under `$carillon`.
+        // Receipts need no permission. The caller has already handled the other reports, and nothing else may be
+        // published under `$carillon`.
         app_receipt::of_topic(&publish.topic).is_none().then_some(Reason::NOT_AUTHORIZED)
     } else if !permitted || (is_reserved && filter::is_sys_topic(&publish.topic)) {
         Some(if bridge::is_notice(&publish.topic) {

@@ -126,7 +126,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Requests the next page once the last one is written, so that pages do not pile up for a slow reader.
+    /// Requests the next page once the previous one is written, so that pages do not pile up for a slow reader.
     pub(super) fn ask_retained(&mut self, out: &mut Vec<Action<M>>) {
         let Some(asks) = &mut self.asks else { return };
         if !self.deliveries.has_no_retained() {

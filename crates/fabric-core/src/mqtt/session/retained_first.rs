@@ -49,8 +49,8 @@ impl<M: MessageHandle> Live<M> {
         self.holding_asks().is_some_and(|asks| awaits_later_page(asks, &self.subscriptions, message))
     }
 
-    /// Moves the last page of retained messages ahead of the live messages that wait for it, unless that is done
-    /// already.
+    /// Moves the most recent page of retained messages ahead of the live messages that wait for it, unless that is
+    /// done already.
     #[inline]
     pub(super) fn place_retained(&mut self) {
         let Some(asks) = self.asks.as_deref_mut() else { return };
@@ -66,9 +66,9 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Returns whether a queued live message waits for a retained one. `behind` is the number of retained
-/// messages that are queued behind it. If those have already been moved as far forward as they may, the live
-/// message does not wait. It would wait forever, because the next page is requested only after they are
+/// Returns whether a queued live message waits for a retained one. `behind` is the number of retained messages that
+/// are queued behind it. Once those retained messages have been moved as far forward as they may, the live message
+/// stops waiting. Otherwise it would block them forever, because the next page is requested only after they are
 /// written.
 #[inline(never)]
 pub(super) fn is_held<M: MessageHandle>(

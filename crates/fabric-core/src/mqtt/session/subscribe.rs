@@ -1,8 +1,8 @@
 //! Handles SUBSCRIBE and UNSUBSCRIBE.
 //!
-//! A subscription that can put the session into a push's audience is replicated before SUBACK. A QoS 0 subscription of
-//! a non-persistent session is best effort: it exists only on this edge. Its SUBACK waits until the leader has the
-//! filter, because the leader sends an edge only the messages that match one.
+//! A subscription that can put the session into a push's audience is replicated before SUBACK. A QoS 0 subscription
+//! of a non-persistent session is best effort: it exists only on this edge. Its SUBACK waits until the leader has
+//! the filter, because the leader sends an edge only the messages that match one of that edge's filters.
 
 use std::collections::BTreeSet;
 
@@ -354,8 +354,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Puts a subscription into effect, and schedules the retained messages that were stored up to the log
-    /// position `index`.
+    /// Puts a subscription into effect, and schedules the retained messages that were stored up to the command
+    /// number `index`.
     fn hold(&mut self, held: ActiveSubscription, index: u64, out: &mut Vec<Action<M>>) {
         let existed = self.subscriptions.hold(held.clone(), out);
         self.want_retained(&held, existed, index);
