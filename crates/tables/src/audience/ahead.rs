@@ -36,12 +36,12 @@ const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 const LATE_SIZE_MAX: usize = PROPOSAL_LEN_MAX - 64 * 1024;
 /// The cost, in rows, of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
-/// An audience that must read every terminal may use only 1/`PUSHES_PER_STEP` of an entry's budget, because
-/// many pushes share an entry.
+/// Apply resolves an audience that must read every terminal only if the terminals number at most 1/`PUSHES_PER_STEP` of
+/// an entry's budget, because many pushes share an entry.
 const PUSHES_PER_STEP: u64 = 16;
 
 impl Tables {
-    /// Returns whether resolving an audience may take more than one entry's budget.
+    /// Returns whether an audience may need too many rows to be resolved in apply, and should be resolved ahead.
     pub fn is_costly(&self, app: AppId, audience: &Audience) -> bool {
         match audience {
             Audience::Terminals(_) | Audience::Aliases(_) if audience.names() == 1 => false,
@@ -112,8 +112,8 @@ fn rows_in_apply(view: &View, app: AppId, audience: &Audience) -> Result<Option<
         return Ok(Some(0));
     }
     let for_names = audience.names() as u64 * ROWS_PER_NAME;
-    // An audience of one name is always resolved in apply. A push that waits for a user's first device could
-    // otherwise get its audience from a snapshot that lacks that device.
+    // A single name never counts as too many, however small the budget. A push that waits for a user's first device
+    // could otherwise get its audience from a snapshot that lacks that device.
     if for_names > step_rows.max(ROWS_PER_NAME) || mentions_campaign(&audience) {
         return Ok(None);
     }

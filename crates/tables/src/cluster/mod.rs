@@ -67,7 +67,7 @@ impl Tables {
         self.view().agreed.time
     }
 
-    /// Converts a log time, which all records use, to milliseconds since the epoch.
+    /// Converts a log time to milliseconds since the epoch.
     pub fn true_ms(&self, log_ms: u64) -> u64 {
         self.time().true_ms(log_ms)
     }

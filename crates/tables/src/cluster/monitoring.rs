@@ -71,7 +71,8 @@ fn record(txn: &mut Txn<'_>, new: LostEdge) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Removes an edge that has started from the lost edges. Changes nothing below level 8, where that row does not exist.
+/// Removes an edge from the list of lost edges, because it has started again. Changes nothing below level 8, where that
+/// list does not exist.
 pub(crate) fn edge_started(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
     let LostEdges(mut all) = txn.read::<LostEdges>(&keys::lost_edges())?.unwrap_or_default();
     if let Some(at) = all.iter().position(|lost| lost.edge == edge) {

@@ -91,8 +91,8 @@ pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     }
 }
 
-/// Requests that the fallback deadlines restart at the next entry that has a time. They cannot restart in a
-/// leader's blank entry, which has no time, so that log time is still from before the outage.
+/// Requests that the fallback deadlines restart at the next entry that has a time. The current entry may be a leader's
+/// blank entry, which has no time. Log time is then still that of the last entry before the outage.
 pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = true;

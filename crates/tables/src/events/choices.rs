@@ -17,10 +17,11 @@ use crate::{
     },
 };
 
-/// The bytes of filters that each app may choose regardless of other apps' choices, from level 8 on.
+/// From level 8, an app's choice of up to this many bytes is accepted even if all choices together exceed
+/// `CHOICES_LEN_MAX`.
 const OWN_LEN: usize = 2 * 1024;
-/// The size limit of all apps' choices together, including each app's `OWN_LEN`. It is enough for 2,048 apps,
-/// and fits into one frame.
+/// The size limit of all apps' choices together, for a choice that is accepted because of `OWN_LEN`. It leaves room for
+/// that many bytes for each of 2,048 apps, and fits into one frame.
 const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {

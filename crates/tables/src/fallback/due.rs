@@ -30,7 +30,7 @@ use crate::{
 
 /// A deadline counts as at least this many terminals against the `limit` of [`step`]. Apply depends on this.
 const DEADLINE_COST: u64 = 8;
-/// With a fallback per user, each terminal counts as this many against that limit. Apply depends on this.
+/// With a fallback per user, each terminal counts as this many against the `limit` of [`step`]. Apply depends on this.
 const USER_COST: u64 = 8;
 
 /// Returns the keys of the earliest due deadlines of `app`, or of all apps. Returns no more than a [`step`]

@@ -27,10 +27,11 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// The default wait after an outage is the fallback's own delay, clamped to this range. The minimum covers
-/// clients that back off for up to 30 s. The maximum is the 5 minutes that quiet hours promise.
+/// The default wait after an outage is the fallback's own delay, clamped to this range. The minimum covers clients that
+/// back off for up to 30 s. The maximum equals `CATCH_UP_MINUTES`, the least time that a terminal gets to receive a
+/// push after its quiet hours.
 const DEFAULT_WAIT_MS: RangeInclusive<u64> = 60_000..=300_000;
-/// How often a terminal's deadline may be postponed.
+/// The most times that outages and lost edges may postpone a terminal's deadline.
 const WAITS_MAX: u64 = 5;
 /// The terminals of one block that lose their edge within one interval of this length share a row.
 const INTERVAL_MS: u64 = 10_000;

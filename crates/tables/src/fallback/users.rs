@@ -245,7 +245,8 @@ impl Users {
         for (alias, mut user) in self.0 {
             let Some(first) = (&user.candidates & &left).min() else { continue };
             if !TerminalNo(first).is_registered() {
-                // This is checked only now, because the user may sign out while the candidates are postponed.
+                // Check `needs_name` now and not in `select`, because the user may sign out while the candidates are
+                // postponed.
                 if !needs_name(txn, selection, &alias, &user)? {
                     surplus.insert(first);
                     continue;

@@ -42,7 +42,8 @@ pub(super) const ROWS_PER_SESSION: usize = 16;
 const FEW_PARTS: usize = 4;
 /// The cost in rows of removing each subscription or exchange beyond `FEW_PARTS`.
 const ROWS_PER_PART: usize = 4;
-/// The maximum number of subscriptions and exchanges of a session that is passed to [`end_at_once`].
+/// From level 9, a SUBSCRIBE ends another connection's session only if that session has at most this many subscriptions
+/// and exchanges. See [`needs_steps`].
 const PARTS_AT_ONCE_MAX: usize = 1_024;
 
 pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
@@ -188,9 +189,9 @@ fn end_one(
     if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // Record that this member may have been written any push of these shares so far. Its edge reports
-        // what it really wrote only later. If a share lost its other members before then, its pushes would
-        // settle as never sent.
+        // Record that every push of these shares so far may have been written, because this member's edge reports only
+        // later what it really wrote. If a share lost its other members before then, its pushes would otherwise settle
+        // as never sent.
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;

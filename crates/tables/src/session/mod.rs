@@ -250,7 +250,7 @@ fn detach_at(
     Ok(())
 }
 
-/// Removes a session from the expiry queue if it is due to expire, and otherwise from its edge's index.
+/// Removes a session from the expiry queue if it has an expiry time, and otherwise from its edge's index.
 fn unindex(txn: &mut Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<(), StoreError> {
     match row.ends_at_ms() {
         Some(ends_at_ms) => timers::delete_of_terminal(txn, no, keys::session_expiry(ends_at_ms, no))?,

@@ -52,7 +52,8 @@ pub(super) fn set(
     if let Some(will) = will {
         let mut will = will.clone();
         if txn.has(Feature::WillOwners) && session.expiry_s > 0 {
-            // No Local needs the publisher's number, and the edge does not know it if it is temporary.
+            // The subscription option No Local needs the publisher's number, and the edge does not know a temporary
+            // number.
             will.message.publisher = Some(no);
         }
         txn.put(keys::will(no), &will);

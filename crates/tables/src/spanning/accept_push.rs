@@ -202,7 +202,7 @@ fn accept_as(
         return Ok(Applied::Refused(refusal));
     }
     let provenance = provenance::of_call(&call, &audience, ttl_ms);
-    // The audience decides the kind of the push, whatever kind the proposer has put in the message.
+    // The audience decides the kind of the push, whatever kind the message has in the command.
     message.kind = audience.kind();
     let about =
         ResolveContext { online: online.as_ref(), ..ResolveContext::message(&message, txn.true_ms()) };
@@ -289,10 +289,10 @@ pub(super) fn earlier_result(
     }))
 }
 
-/// Returns the result for a QoS 2 PUBLISH that must not be accepted, or `None` for any other. A duplicate
-/// gets its first result again ([MQTT-4.3.3-10]). A PUBLISH from a connection that has lost its session is
-/// refused as stale. The terminal resends it on its new connection, and may already have finished that
-/// exchange, so it could not be recognised as a duplicate.
+/// Returns the result for a QoS 2 PUBLISH that must not be accepted, or `None` for any other. A duplicate gets its
+/// first result again ([MQTT-4.3.3-10]). A PUBLISH from a connection that has lost its session is refused as stale,
+/// because the terminal resends it on its new connection. If that exchange has already finished, the old PUBLISH could
+/// not be recognised as a duplicate.
 pub(super) fn check_qos2(
     txn: &Txn<'_>,
     origin: Option<&Origin>,

@@ -81,7 +81,8 @@ impl Recovery {
         Self { position, wall_ms, settings, act, old, plan }
     }
 
-    /// Builds the successor's restoration state. `before` is the old cluster's, if any, and its pauses stay in force.
+    /// Builds the successor's restoration state. `before` is the old cluster's state, if any. Its pauses stay in force
+    /// unless the plan has `never_pauses`.
     fn restoration(&self, at_ms: u64, before: Option<&Restoration>, held: &[PushId]) -> Restoration {
         let plan = &self.plan;
         let inherited = before.filter(|_| !plan.never_pauses);

@@ -40,11 +40,11 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
     }
 }
 
-/// Called after each command. Signs out the users whose aliases the command has removed, and releases the pushes that
-/// waited for a user who now has a device.
+/// Called after each command. If the app signs users out when an alias changes, signs out the users whose aliases the
+/// command has changed or removed. Also releases the pushes that waited for a user who now has a device.
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    // All entries have the same app, because a command changes the terminals of only one.
+    // All terminals in `users_left` have the same app, because a command changes the terminals of only one.
     if let Some(&(app, _)) = txn.users_left.first() {
         let nos: Vec<_> = txn.users_left.drain(..).rev().map(|(_, no)| no).collect();
         end_deliveries(txn, app, &nos, true)?;

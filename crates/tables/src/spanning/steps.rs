@@ -1,5 +1,5 @@
-//! Continues [deferred](crate::deferred) work. The queues take turns, so the work of one app delays that of another by
-//! at most one turn.
+//! Continues [deferred](crate::deferred) work. The queues take turns of bounded cost, so a long queue of one app does
+//! not hold up the work of another.
 
 use cluster_proto::{
     TerminalSet,

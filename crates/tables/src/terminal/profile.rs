@@ -81,7 +81,8 @@ pub(crate) fn quiet_windows(tables: &impl Read, app: AppId) -> Result<Vec<QuietH
     distinct(tables, app)
 }
 
-/// Groups terminals by their own time zone. Those without one are in no group.
+/// Groups terminals by the time zone in their stored profile. The app's default is not applied, so those without a time
+/// zone are in no group.
 pub(crate) fn by_zone(
     tables: &impl Read,
     app: AppId,
@@ -90,7 +91,8 @@ pub(crate) fn by_zone(
     grouped(tables, app, terminals)
 }
 
-/// Groups terminals by their own quiet hours. Those without any are in no group.
+/// Groups terminals by the quiet hours in their stored profile. The app's default is not applied, so those without
+/// quiet hours are in no group.
 pub(crate) fn by_quiet_hours(
     tables: &impl Read,
     app: AppId,
@@ -99,7 +101,7 @@ pub(crate) fn by_quiet_hours(
     grouped(tables, app, terminals)
 }
 
-/// Returns the terminals of a block whose own time zone is `zone`.
+/// Returns the terminals of a block whose stored profile has the time zone `zone`. The app's default is not applied.
 pub(crate) fn in_zone(
     tables: &impl Read,
     app: AppId,

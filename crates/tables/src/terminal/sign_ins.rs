@@ -60,8 +60,8 @@ pub(super) fn alias_changed(
     note_device(txn, app, after)
 }
 
-/// Must be called when a terminal is revoked. Some logins stay valid after a sign-out, and this records that
-/// none stays valid after this revocation.
+/// Records that a terminal's last revocation is not a sign-out, which some logins would survive. Must be called when a
+/// terminal is revoked.
 pub(crate) fn revoked(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<SignInRow>(&keys::sign_in(no))? {
         txn.put(keys::sign_in(no), &SignInRow { device_revoked_until: None, ..row });

@@ -33,7 +33,7 @@ const SUCCESSORS_MAX: usize = 8;
 const NO_AUTHORITY: WakeAuthority = WakeAuthority { app_revoked_until: u64::MAX, signed_by: None };
 
 impl Tables {
-    /// Returns the addresses of those of an app's terminals that have one.
+    /// Returns the wake addresses of these terminals of an app. Omits the terminals whose address is missing or void.
     pub fn wake_addresses(
         &self,
         app: AppId,
@@ -59,8 +59,8 @@ impl Tables {
         self.query(|view| read(view, &keys::wake_target(app, target)))
     }
 
-    /// Returns the latest issue time of a credential from before a terminal's last user left, in seconds since the Unix
-    /// epoch.
+    /// Returns the latest issue time that a credential of the terminal's previous user can have, in seconds since the
+    /// Unix epoch.
     pub fn logged_out_at(&self, no: TerminalNo) -> Option<u64> {
         self.query(|view| read(view, &keys::logged_out_at(no)))
     }
