@@ -210,16 +210,9 @@ impl Accepting<'_> {
             return Ok(Applied::Refused(refusal));
         }
         let MessageRef { kind, topic, publisher, .. } = message;
-        let about = ResolveContext {
-            app: app.id,
-            kind,
-            topic,
-            publisher,
-            online: None,
-            now_ms: txn.true_ms(),
-            own: None,
-        };
-        let audience = match audience::resolve_cached(txn, &push.audience, &about, cached)? {
+        let now_ms = txn.true_ms();
+        let context = ResolveContext { app: app.id, kind, topic, publisher, online: None, now_ms, own: None };
+        let audience = match audience::resolve_cached(txn, &push.audience, &context, cached)? {
             Ok(audience) => audience,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };

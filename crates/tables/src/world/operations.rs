@@ -62,10 +62,9 @@ impl Generator {
                 batch.commands.push(Command { origin, body: super::events::change(turn, batch.at_ms) });
             }
             if self.tables.level() >= Level::V0_3 {
-                batch
-                    .commands
-                    .iter_mut()
-                    .for_each(|command| super::mqtt::name_predecessor(&mut command.body));
+                for command in &mut batch.commands {
+                    super::mqtt::name_predecessor(&mut command.body);
+                }
                 batch.commands.push(Command::own(super::sign_in::change(self.index)));
                 batch.commands.push(Command::own(super::wakes::change(&self.tables, self.index)));
                 batch.commands.push(Command::own(super::localized::change(self.index, batch.at_ms)));
@@ -96,9 +95,8 @@ impl Generator {
                     let incarnation = self.incarnations.get(&1).copied().unwrap_or_default();
                     let behind = Predecessor { distance: 1, index: 0 };
                     let body = CommandBody::Behind(behind, Box::new(CommandBody::Nothing));
-                    batch
-                        .commands
-                        .push(Command { origin: Some(self.number(1, incarnation, Lane::Publish)), body });
+                    let origin = Some(self.number(1, incarnation, Lane::Publish));
+                    batch.commands.push(Command { origin, body });
                 }
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
