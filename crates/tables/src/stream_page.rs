@@ -40,7 +40,7 @@ pub struct ReceiptPage {
     pub rows: Vec<ReceiptRow>,
     /// The cursor after the last row.
     pub next: StreamCursor,
-    /// All deltas before this log index have been removed; 0 if none were.
+    /// The log index from which all deltas are still stored; 0 if none was ever removed.
     pub began_at: u64,
     /// Whether the stream currently ends with this page.
     pub is_end: bool,

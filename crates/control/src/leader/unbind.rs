@@ -57,8 +57,9 @@ impl Unbinder<'_> {
         if !is_under_way && !session.is_some_and(is_holder) {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
-        // Only CONNECT makes a session persistent. If a later connection has ended that session, a late SUBSCRIBE
-        // creates another, which must not outlive this connection.
+        // Use the Unbind's expiry only if the session is persistent, or this connection's Bind is still opening it.
+        // A later connection may have ended the persistent session. A delayed SUBSCRIBE of this connection then
+        // creates a non-persistent one, which must end now.
         let is_opening = self
             .binds
             .get(&(app, terminal.clone()))

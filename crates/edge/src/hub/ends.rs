@@ -4,11 +4,11 @@
 //! with `Unbound`. Neither may overtake the connection's earlier commands. This module, [`super::binds`] and
 //! [`super::events`] apply these rules:
 //!
-//! - If a connection ends while its messages are uncommitted, both frames wait for the commit of a `Mark`, or of the
-//!   disconnect event if there is one.
-//! - If the leader takes over a connection that has already ended, `Unbound` waits for the response to that
-//!   connection's `Unbind`, which decides what happens to the will and the session. The two frames travel on
-//!   different streams.
+//! - If a connection ends while its messages are uncommitted, both frames wait for the commit of its disconnect
+//!   event or, if there is none, of a `Mark` (an empty command behind those messages).
+//! - If the leader orders the close of a connection that has already ended, `Unbound` waits for the response to
+//!   that connection's `Unbind`, which decides what happens to the will and the session. Otherwise `Unbound`
+//!   could arrive first, because it travels on another stream.
 //! - If a connection ends while the terminal's next connection waits for its Bind, a resume still reports the old
 //!   binding. The leader then treats the Bind as a takeover, and so waits for the old connection's `Unbind`.
 //!

@@ -35,7 +35,7 @@ impl InFlightDeliveries {
         !is_new
     }
 
-    /// Removes `terminals` from `push`, once their receipts are committed.
+    /// Records that `push` is no longer in flight to `terminals`, usually because their receipts are committed.
     pub fn settle(&mut self, push: PushId, terminals: &TerminalSet) {
         self.pushes.remove_if(push, |handed| {
             let before = handed.len();

@@ -36,7 +36,7 @@ pub(super) struct InFlight {
     pub(super) share: Option<TerminalNo>,
     pub(super) qos: Qos,
     pub(super) phase: Phase,
-    /// Whether an earlier connection wrote the PUBLISH or, with QoS 2, may have written it.
+    /// Whether the delivery continues from an earlier connection, which may have written the PUBLISH.
     pub(super) resumed: bool,
     /// When the leader first asked to withdraw the push, in seconds of the edge's clock. From then on, the
     /// leader waits for a receipt even if the terminal never acknowledges.
