@@ -4,14 +4,14 @@
 #   scripts/bench.sh [--only ROW,ROW] [--with released,mosquitto] [--rounds N] [--seconds S] ...
 #
 # The programs are $CARILLON and $CARILLON_LOAD, or else those that `make bench` builds; the released one comes from
-# scripts/released-programs.sh. Other brokers are looked for on the PATH, then where scripts/setup.sh --bench puts them.
+# scripts/released-programs.sh. Other brokers are looked for in peers/bin of the cache, then on the PATH.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
 
 release=231269f # 0.3.0; the aims in load-test/src/bench/rows.rs are multiples of this one
 kept=$PWD/target/released
-PATH=$PATH:/usr/sbin:${CARILLON_CACHE:-$HOME/.cache/carillon}/peers/bin
+PATH=${CARILLON_CACHE:-$HOME/.cache/carillon}/peers/bin:$PATH:/usr/sbin
 
 say() { printf 'bench: %s\n' "$*" >&2; }
 

@@ -1,4 +1,4 @@
-//! Configures the other brokers: on loopback, for anonymous clients, and so that they neither drop nor delay messages.
+//! Configures the other brokers: on loopback, for anonymous clients, and so that they drop no messages.
 
 use std::{
     fs,
@@ -20,7 +20,7 @@ use super::{
 const CONNACK_LIMIT: Duration = Duration::from_secs(5);
 
 /// Starts Mosquitto without persistence.
-pub(super) fn mosquitto(program: &Path, dir: &Path) -> Result<Server> {
+pub(super) fn mosquitto(program: &Path, nodelay: bool, dir: &Path) -> Result<Server> {
     let [mqtt] = ports::free()?;
     let config = format!(
         "listener {} {}\n\
@@ -28,7 +28,7 @@ pub(super) fn mosquitto(program: &Path, dir: &Path) -> Result<Server> {
          persistence false\n\
          max_queued_messages 0\n\
          max_inflight_messages 0\n\
-         set_tcp_nodelay true\n\
+         set_tcp_nodelay {nodelay}\n\
          log_type error\n",
         mqtt.port(),
         mqtt.ip()
@@ -37,11 +37,11 @@ pub(super) fn mosquitto(program: &Path, dir: &Path) -> Result<Server> {
 }
 
 /// Starts FlashMQ without a `storage_dir`, and so without persistence.
-pub(super) fn flashmq(program: &Path, dir: &Path) -> Result<Server> {
+pub(super) fn flashmq(program: &Path, nodelay: bool, dir: &Path) -> Result<Server> {
     let [mqtt] = ports::free()?;
     let config = format!(
         "allow_anonymous true\n\
-         quiet true\n\
+         log_level warning\n\
          max_qos_msg_pending_per_client 65535\n\
          max_qos_bytes_pending_per_client 16777216\n\
          listen {{\n\
@@ -49,7 +49,7 @@ pub(super) fn flashmq(program: &Path, dir: &Path) -> Result<Server> {
            inet_protocol ip4\n\
            inet4_bind_address {}\n\
            port {}\n\
-           tcp_nodelay true\n\
+           tcp_nodelay {nodelay}\n\
          }}\n",
         mqtt.ip(),
         mqtt.port()

@@ -101,14 +101,16 @@ fn start(lineup: &Lineup, row: &Row, subject: Subject, dir: &Path) -> Result<Opt
     let program = || lineup.program(subject);
     let cluster =
         |control, edges| Server::cluster(program()?, lineup.cluster_script(subject), control, edges, dir);
+    // `TCP_NODELAY` lowers a broker's latency but costs it CPU time, so only the rows of latency set it.
+    let nodelay = row.name.ends_with("-latency");
     let server = match subject {
         Subject::Carillon | Subject::OnCores(_) | Subject::Released => match row.carillon {
             Carillon::One => Server::carillon(program()?, dir),
             Carillon::Nodes(nodes) => cluster(nodes, 0),
             Carillon::Edges(edges) => cluster(3, edges),
         },
-        Subject::Mosquitto => peers::mosquitto(program()?, dir),
-        Subject::Flashmq => peers::flashmq(program()?, dir),
+        Subject::Mosquitto => peers::mosquitto(program()?, nodelay, dir),
+        Subject::Flashmq => peers::flashmq(program()?, nodelay, dir),
         Subject::Rumqttd => peers::rumqttd(program()?, dir),
         Subject::Nats => peers::nats(program()?, lineup.nats_can_fsync(), dir),
         Subject::Limit => return Ok(None),
