@@ -29,7 +29,7 @@ impl Binding {
     }
 }
 
-/// The bindings of this edge. Each terminal number is in the set of exactly one shard, so splitting the targets of a
+/// The bindings of this edge. Each terminal number is in exactly one of `shard_sets`, so splitting the targets of a
 /// delivery takes one bitmap intersection per shard.
 #[derive(Debug)]
 pub(crate) struct Bindings {
@@ -180,7 +180,7 @@ impl Bindings {
         self.shard_sets[usize::from(conn.shard)].insert(no);
     }
 
-    /// Does nothing if another connection has been given the number since.
+    /// Removes `no` from `by_no` and `shard_sets`, unless another connection has been given that number since.
     fn remove_no(&mut self, no: TerminalNo, conn: ConnId) {
         if self.by_no.get(&no) == Some(&(conn.shard, conn.slot)) {
             self.by_no.remove(&no);

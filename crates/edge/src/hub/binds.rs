@@ -47,11 +47,11 @@ pub(super) struct Binds {
     /// The Binds up to this `bind_no` may have been sent on an earlier link, where their Bound may have been
     /// lost.
     repeated_upto: u64,
-    /// The sequence number that covers the receipts of all connections that have ended.
+    /// The sequence number of the last batch that may contain receipts of an ended connection.
     ended_receipts: u64,
     /// The connections that are closing on the leader's order. The leader expects Unbound for each.
     unbinding: foldhash::HashMap<ConnId, Epoch>,
-    /// The epoch of the last Bound. Bounds arrive in the order of their epochs.
+    /// The highest epoch of any Bound so far. Bounds arrive in the order of their epochs.
     last_epoch: Epoch,
     /// The leader's takeover orders that arrived before the Bound of the binding that they end. Each is
     /// carried out once that Bound has arrived.
@@ -355,7 +355,8 @@ impl Binder<'_> {
         self.ends.unbind(&mut self.link.machine, unbind);
     }
 
-    /// Gives a connection the number of its terminal, which was registered meanwhile.
+    /// Gives a connection the number of its terminal, which was registered while it was connected. Closes the
+    /// connection instead if it is anonymous and `refuses_anonymous` is set.
     pub(super) fn registered(
         &mut self,
         &Registered { app, ref terminal, epoch, no, refuses_anonymous }: &Registered,
@@ -385,7 +386,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Closes the connection of a binding, and returns it if it is still on this edge.
+    /// Closes and returns the terminal's connection, if it is bound here with `epoch`.
     fn close_binding(
         &mut self,
         (app, terminal): (AppId, &TerminalId),
@@ -420,7 +421,8 @@ impl Binder<'_> {
             }
             self.binds.end_pending((app, terminal), epoch);
         }
-        // The connection has already ended. Its own Unbind reports the unacknowledged deliveries.
+        // No connection has this binding. If its Unbind is outstanding, Unbound waits for the response. That Unbind
+        // reports the unacknowledged deliveries.
         if !self.ends.defer_unbound(epoch) {
             self.link.machine.unbound(epoch, None);
         }

@@ -20,7 +20,8 @@ struct Last {
 }
 
 impl Chains {
-    /// Records a message's place in the lane, and returns its predecessor unless that is known to be accepted.
+    /// Records a message's sequence number in the publish lane and its index in its bundle. Returns its predecessor,
+    /// unless there is none or it is known to be accepted.
     pub(super) fn add<T>(
         &mut self,
         unanswered: &mut Unanswered<T>,
@@ -63,7 +64,7 @@ impl Chains {
         *self.entry(conn) = Some(Last { serial: conn.serial, seq: 0, index: 0, is_refused: true });
     }
 
-    /// Records a refusal by the leader. May be called for any connection's message, with any result.
+    /// Marks the chain of `conn` as refused if `result` is an error. Does nothing if `conn` has no chained messages.
     #[inline]
     pub(super) fn answered(&mut self, conn: ConnId, result: PublishResult) {
         if result.is_err()

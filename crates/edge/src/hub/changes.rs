@@ -38,7 +38,8 @@ impl Changer<'_> {
         let Some((epoch, bind_no)) = self.binding_of(&change) else { return };
         let (app, terminal) = (change.app, change.terminal.clone());
         let subscribe = Subscribe { seq: 0, app, terminal, epoch, bind_no, subscriptions };
-        // Send the filters first, because the leader must relay matching messages as soon as the change commits.
+        // Send this edge's changed filters first, so that the leader relays matching messages here as soon as the
+        // subscription is committed.
         self.filters.send_changes(self.link);
         self.request(change, SessionRequestBody::Subscribe(subscribe));
     }
@@ -50,7 +51,8 @@ impl Changer<'_> {
         self.request(change, SessionRequestBody::Unsubscribe(unsubscribe));
     }
 
-    /// Returns the epoch and the Bind's number, unless another connection has taken the binding.
+    /// Returns the epoch and `bind_no` of the binding of `change.conn`, or `None` if that connection is no longer
+    /// bound.
     fn binding_of(&self, change: &PendingChange) -> Option<(Epoch, u64)> {
         let binding = self.bindings.get(change.app, &change.terminal)?;
         (binding.conn == change.conn).then_some((binding.epoch, binding.bind_no))

@@ -19,7 +19,7 @@ pub(super) struct Delays {
     begun: u64,
 }
 
-/// A time, and a number that makes it unique.
+/// When a delay ends, and a serial number that distinguishes delays that end at the same time.
 type End = (EdgeMs, u64);
 
 #[derive(Debug)]

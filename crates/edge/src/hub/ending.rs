@@ -26,10 +26,11 @@ impl Ending {
         Self { awaited: shards, is_stopping, announced_ms: None }
     }
 
-    /// Announces the exit to the leader once all commands are committed. Called in every turn.
+    /// If the edge shuts down and all shards have finished, announces the exit to the leader once all commands are
+    /// committed.
     ///
-    /// After the announcement, the leader treats a closed link as the edge's end and publishes the remaining
-    /// wills. An earlier announcement could thus publish a will that an uncommitted DISCONNECT discards.
+    /// After the announcement, the leader treats a closed link as the edge's end and publishes the remaining wills. An
+    /// earlier announcement could thus publish a will that an uncommitted DISCONNECT discards.
     pub(super) fn advance(&mut self, now_ms: EdgeMs, link: &mut EdgeLink) {
         if !self.is_last_step() {
             return;

@@ -26,7 +26,8 @@ use fabric_core::link::EdgeLink;
 /// The frames that report the end of a connection to the leader.
 #[derive(Debug)]
 pub(super) struct CloseFrames {
-    /// The Unbound to send at once, if the leader ordered the close and waits for it.
+    /// The contents of the Unbound, if the leader ordered the close and the Unbound need not wait for the response to
+    /// the Unbind.
     pub(super) unbound: Option<(Epoch, Option<Vec<Unacknowledged>>)>,
     /// `None` if another connection of this edge has taken the binding, or there never was one.
     pub(super) unbind: Option<Unbind>,
@@ -40,8 +41,7 @@ pub(super) struct CloseFrames {
 #[derive(Debug, Default)]
 pub(super) struct Ends {
     requests: foldhash::HashMap<u64, Epoch>,
-    /// For each ended binding, whether the leader has asked for an Unbound. It is sent after the response to
-    /// the Unbind.
+    /// For each of these bindings, whether an Unbound must be sent after the response to its Unbind.
     asked: foldhash::HashMap<Epoch, bool>,
     /// The bindings that ended after the terminal's next connection had queued its Bind. A resume still
     /// reports them.

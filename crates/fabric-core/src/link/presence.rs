@@ -49,7 +49,7 @@ struct Entry {
 #[derive(Debug)]
 struct Page {
     slots: Box<[Option<Entry>]>,
-    /// How many entries each app has here.
+    /// The number of entries of each app in this page, including those of ended bindings.
     used: BTreeMap<AppId, u64>,
 }
 
@@ -58,7 +58,7 @@ struct Page {
 struct AtEdge {
     /// New bindings belong to this generation.
     generation: u64,
-    /// The numbers of bindings, by generation and app.
+    /// How many bindings there are of each generation and app.
     counts: BTreeMap<(u64, AppId), u64>,
 }
 
@@ -135,7 +135,7 @@ impl Presence {
     }
 
     /// Returns up to `limit` clients of an app whose temporary number is at least `from`, and the number at which to
-    /// continue. All apps share these numbers, so one call searches only some pages.
+    /// continue, if any. One call reads a bounded number of pages, so it may find nothing although more clients follow.
     pub fn temporary_from(
         &self,
         app: AppId,

@@ -25,9 +25,9 @@ const BATCH_MAX: u64 = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyParts;
 
-/// The session requests that have no reply yet. Binds, unbinds and subscription changes are *kept*: a new link
-/// resends them in their original order. Other requests, such as reads, are not resent: the caller must repeat
-/// them. `Subscribe` and `Unsubscribe` are also numbered in the `Session` lane.
+/// The session requests that have no reply yet. Binds, unbinds and subscription changes are *kept*: a new link resends
+/// them in their original order. Other requests, such as reads, are not resent. `Subscribe` and `Unsubscribe` are also
+/// numbered in the `Session` lane.
 #[derive(Clone, Debug)]
 pub struct Requests {
     kept: BTreeMap<u64, SessionRequestBody>,
@@ -41,7 +41,7 @@ pub struct Requests {
     sent_upto: u64,
     /// The last kept request that was sent on this link.
     on_link_upto: u64,
-    /// The requests that are held back, in order, each with the batch of receipts that must be committed first.
+    /// The requests that are held back, in order, as (request, sequence number of the receipts to commit first).
     held: VecDeque<(u64, u64)>,
     next_request: u64,
     next_seq: u64,
@@ -65,7 +65,7 @@ impl Requests {
     }
 
     /// Keeps a request and returns its number, or `None` if the queue is full. An `Unbind` is always accepted, because
-    /// there is at most one for each connection that was bound.
+    /// there is at most one for each `Bind`.
     pub fn push(&mut self, mut body: SessionRequestBody) -> Option<u64> {
         debug_assert!(is_kept(&body));
         if !matches!(body, SessionRequestBody::Unbind(_)) && self.kept.len() >= self.kept_max {

@@ -5,7 +5,7 @@
 //!                    given to a member            receipt
 //!   owed (tables) ──────────────────► held ──────────────────► settled (tables)
 //!        ▲                             │
-//!        │                             │ not written, or the member left
+//!        │                             │ not written, or the member is gone
 //!        │   first, and in order       ▼
 //!        └───────────────────────── returned
 //! ```
@@ -21,9 +21,9 @@
 //! A QoS 2 delivery that has begun stays with its member as long as the session exists ([MQTT-4.8.2-4]), and ends with
 //! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
-//! Memory is bounded (I10). A member's window limits what it is given across all its shares; only the
-//! deliveries that its session resumes come on top. Every returned push was held before. Pushes for which no
-//! member has room stay in the tables.
+//! Memory is bounded (I10). A member's window limits what it is given across all its shares; only pushes that it
+//! already had, as its session or its edge reports, come on top. Every returned push was held before. Pushes for which
+//! no member has room stay in the tables.
 
 mod credits;
 mod window;
@@ -45,7 +45,8 @@ pub struct ShareTurns {
     numbers: TerminalSet,
     /// The shares that may have both a push to give and a member with room.
     ready: BTreeSet<TerminalNo>,
-    /// Members that did not write a push, and are skipped until their next receipt or [`ShareTurns::unpause`].
+    /// The members that are skipped because a push came back from them unwritten. A pause ends at the next
+    /// [`ShareTurns::unpause`] at the latest.
     paused: BTreeSet<TerminalNo>,
     /// The members that `end_period` must visit: their window may shrink, or they hold more than it allows.
     busy: BTreeSet<TerminalNo>,
@@ -99,7 +100,7 @@ enum Place {
 
 #[derive(Debug, Default)]
 struct Member {
-    /// Whether the member is live, so that pushes can be delivered to it.
+    /// Whether the member can be given pushes, provided that it has room and is not in `ShareTurns::paused`.
     live: bool,
     /// The member's shares. Empty while it is disconnected.
     shares: BTreeSet<TerminalNo>,
@@ -234,8 +235,7 @@ impl ShareTurns {
         self.forget_member_if_idle(member);
     }
 
-    /// Gives a disconnected member's pushes back to their shares, except QoS 2 deliveries that have begun. Call this
-    /// once all receipts of the connection have arrived.
+    /// Disconnects a member and gives its pushes back to their shares, except QoS 2 deliveries that have begun.
     pub fn release_member(&mut self, member: TerminalNo) {
         self.disconnect(member);
         let Some(m) = self.members.get(&member) else { return };
@@ -332,7 +332,8 @@ impl ShareTurns {
         }
     }
 
-    /// Gives a newly dispatched push to a member. Returns `None` if it must wait for room or for earlier pushes.
+    /// Gives a newly dispatched push to a member, unless the push is already held or must wait for room or for earlier
+    /// pushes.
     pub fn arrived(&mut self, share: TerminalNo, push: PushId) -> Option<Given> {
         let s = self.shares.get_mut(&share)?;
         if s.behind || s.first_returned(self.unreported).is_some() || s.open.is_empty() {
@@ -443,7 +444,7 @@ impl ShareTurns {
         self.shares.get(&share)?.held.get(&push)?.assignment
     }
 
-    /// Returns whether a "not written" outcome is about an earlier time that the push was given out.
+    /// Returns whether `outcome`, which says that the push was not written, is about an earlier assignment of the push.
     pub fn is_outdated(&self, share: TerminalNo, push: PushId, outcome: Outcome) -> bool {
         outcome != Outcome::returned(self.assignment(share, push))
     }
@@ -479,8 +480,7 @@ impl ShareTurns {
         }
     }
 
-    /// Removes a push whose final receipt for `share` is committed, and returns the member that held it, if
-    /// any.
+    /// Forgets a push that is settled, or about to be, for `share`. Returns the member that held it, if any.
     pub fn settled(&mut self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
         self.shares.get_mut(&share)?.returned.remove(&push);
         let held = self.unhold(share, push);
@@ -488,7 +488,8 @@ impl ShareTurns {
         held.map(|held| held.member)
     }
 
-    /// Takes back a push that `member` reports as not written, and pauses that member so that another is tried.
+    /// Takes back a push that was not written to `member`, and pauses that member so that another is tried. Does
+    /// nothing unless `member` holds the push.
     pub fn not_written(&mut self, share: TerminalNo, push: PushId, member: TerminalNo) {
         if self.holder(share, push) != Some(member) {
             return;
@@ -529,8 +530,7 @@ impl ShareTurns {
         }
     }
 
-    /// Takes a push from the member that holds it. This frees a place in the member's window, and unpauses
-    /// the member.
+    /// Takes a push from the member that holds it, and unpauses that member.
     fn unhold(&mut self, share: TerminalNo, push: PushId) -> Option<HeldPush> {
         let held = self.shares.get_mut(&share)?.held.remove(&push)?;
         if let Some(m) = self.members.get_mut(&held.member) {

@@ -20,8 +20,8 @@ impl ShareTurns {
                 m.freed += 1;
             }
         }
-        // All pushes count towards the member's rate of acknowledgements, even those whose receipt was committed before
-        // this credit arrived.
+        // Every push in the credit counts as an acknowledgement for the window's size, even if its receipt was
+        // committed before the credit arrived.
         m.window.acknowledged(credit.pushes.len(), credit.receive_maximum);
         self.busy.insert(credit.member);
         self.update_open(credit.member);
@@ -29,8 +29,8 @@ impl ShareTurns {
 
     /// Ends the period over which the members' acknowledgements are counted to size their windows.
     ///
-    /// Returns the pushes that the leader should ask members to give back. These are the newest pushes of
-    /// each member that holds more than its window, if another member has room. No push is listed twice.
+    /// Returns the pushes that the leader should ask members to give back. These are the newest pushes of each member
+    /// that holds more than its window, if another member has room. A push is listed at most once per assignment.
     pub fn end_period(&mut self) -> Vec<HeldForShare> {
         let mut reclaimed = Vec::new();
         for member in std::mem::take(&mut self.busy) {
@@ -67,7 +67,8 @@ impl ShareTurns {
         }
     }
 
-    /// Shrinks the window of a member that was given a large message, so that its edge does not queue many of them.
+    /// Caps the part of a member's window that it has gained by acknowledging, so that its edge does not queue many
+    /// large messages.
     pub fn shrink_window(&mut self, member: TerminalNo) {
         if let Some(m) = self.members.get_mut(&member) {
             m.window.limit_pace();

@@ -10,9 +10,9 @@ use cluster_proto::limits::SHARED_WINDOW_MAX;
 
 /// The Receive Maximum that is assumed if the member has stated none, or its edge has not reported it yet.
 pub const SHARED_WINDOW: usize = 32;
-/// The most pushes that a member holds, including acknowledged ones whose receipts are not committed. This
-/// bounds the duplicates after its edge is lost. It exceeds the default limit on a share's backlog, so that
-/// slow commits do not stop deliveries.
+/// A member is given no more pushes while it holds this many, including acknowledged ones whose receipts are not
+/// committed. This bounds the duplicates after its edge is lost. It exceeds the default limit on a share's backlog, so
+/// that slow commits do not stop deliveries.
 const HELD_MAX: usize = 16 * SHARED_WINDOW_MAX;
 
 #[derive(Clone, Copy, Debug, Default)]
