@@ -25,7 +25,8 @@ pub enum EdgeControl {
     Hello(Hello),
     /// Part of the resume: the edge's current bindings.
     Bindings(Vec<BindingReport>),
-    /// Part of the resume, and sent on later changes: the filters that have subscribers on this edge.
+    /// Part of the resume: the filters that have subscribers on this edge. Below `Level::V0_3`, it also reports
+    /// later changes.
     Filters(FilterDelta),
     /// Part of the resume: the pushes handed to this edge whose receipts are not committed yet, whether they
     /// are queued, written or in the outbox. A share's push that the edge has [given
@@ -69,7 +70,7 @@ pub enum EdgeControl {
     /// Counts of the messages that the edge's bridges have lost. Sent before each [`Self::Bridges`]. Needs
     /// [`Level::V0_3`].
     BridgeReports(Vec<BridgeReport>),
-    /// The connections and refusals since the last report. The leader does not respond. Needs [`Level::V0_3`].
+    /// Connections and refusals that have not been reported yet. The leader does not respond. Needs [`Level::V0_3`].
     Connections(crate::last_connection::ConnectionReport),
     /// Like [`Self::SharedInFlight`], for the pushes that came with an [`Assignment`]. Needs [`Level::V0_3`].
     AssignedInFlight(Vec<(SharedInFlight, Assignment)>),
@@ -94,7 +95,7 @@ pub enum EdgeControl {
     PublicTls(PublicTlsReport),
 }
 
-/// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.
+/// The pushes that no longer take up room in the window of a share's member, because they have an outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credit {
     pub member: TerminalNo,
@@ -113,7 +114,7 @@ pub struct Hello {
     pub addresses: NodeAddresses,
 }
 
-/// One current binding, which the edge reports again on a new link.
+/// A binding that the edge reports in its resume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindingReport {
     pub app: AppId,
@@ -121,9 +122,9 @@ pub struct BindingReport {
     pub no: Option<TerminalNo>,
     /// The binding's epoch. If two edges report the same terminal, the higher epoch wins.
     pub epoch: Epoch,
-    /// The last ordinary push that the edge queued for the terminal. Catching up continues after it.
+    /// The last ordinary push that the edge queued for the terminal.
     pub after: PushId,
-    /// Whether the terminal takes `Deliver::Push` frames. Otherwise it is catching up, and will pull.
+    /// Whether the terminal was live when the previous link was lost. Otherwise it will pull.
     pub live: bool,
     /// When the credential was issued, in seconds since the Unix epoch; 0 if anonymous. Used to check revocations.
     pub credential_issued_at: u64,
@@ -143,8 +144,7 @@ pub struct FilterDelta {
 pub enum FilterUse {
     /// The filter has a subscription of any kind, so QoS 0 messages are relayed to the edge.
     Any,
-    /// The filter has a QoS 0 subscription in a non-persistent session, which also receives topic pushes, without
-    /// status.
+    /// The filter has a best-effort subscription, so topic pushes are also sent to the edge, without status.
     BestEffort,
 }
 
@@ -173,7 +173,7 @@ pub enum LeaderControl {
         nonce: u64,
         /// The leader's time when it responded, on the clock that expiries use.
         now_ms: LeaderMs,
-        /// The counters of all linked edges together, for `$SYS`.
+        /// The counters of all live edges together, for `$SYS`.
         cluster: Stats,
     },
     /// All keys that verify credentials. They replace the edge's previous keys.
@@ -200,8 +200,8 @@ pub enum LeaderControl {
     },
     /// Whether the edge must forward QoS 0 messages, because another edge has a subscriber or a share exists.
     ForwardTransient(bool),
-    /// The MQTT addresses of the other linked edges that are not draining, for redirecting terminals. Used before
-    /// [`Level::V0_2`]; it does not name the listeners' transports.
+    /// The MQTT addresses of the other edges to which terminals may be redirected. Used before [`Level::V0_2`]; it does
+    /// not name the listeners' transports.
     Peers(Vec<String>),
     /// The cluster's level, sent on a new link and after every change. The edge's commands must not need a higher
     /// level, because any control node may lead next. Needs [`Level::V0_2`].
@@ -230,7 +230,8 @@ pub enum LeaderControl {
     /// logins were never configured. It is also sent after every change, unless the link supports
     /// [`super::Deliver::Logins`]. Needs [`Level::V0_2`].
     Logins(Box<Logins>, Vec<(AppId, String)>),
-    /// The current [`crate::login::LoginCounts::voided`], sent on the same occasions as [`Self::Logins`].
+    /// The current [`crate::login::LoginCounts::voided`]. Sent with the first login configuration on a link, and
+    /// whenever the count changes.
     UsersVoided(u64),
     /// All bridges, each with the edge that runs it. Sent once the leader has assigned them to edges and
     /// after every change, unless the cluster never had a bridge. Needs [`Level::V0_2`].
@@ -268,7 +269,7 @@ pub enum LeaderControl {
     PublicTls(Box<PublicTls>),
 }
 
-/// The counters that `$SYS` shows: of one edge since it started, or of all linked edges together.
+/// The counters that `$SYS` shows: of one edge since it started, or of all live edges together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stats {
     /// The current number of accepted connections.
@@ -279,7 +280,7 @@ pub struct Stats {
     pub packets_sent: u64,
     pub publishes_received: u64,
     pub publishes_sent: u64,
-    /// The number of QoS 0 messages dropped for a subscriber, or because there was no leader.
+    /// The number of QoS 0 messages dropped, either for one subscriber or on their way to the leader.
     pub publishes_dropped: u64,
     pub bytes_received: u64,
     pub bytes_sent: u64,
@@ -353,10 +354,10 @@ pub struct Welcome {
 pub enum UnbindReason {
     /// The terminal connected again (MQTT 5: 0x8E).
     TakenOver,
-    /// An administrator disconnected the terminal (0x98).
+    /// An administrator disconnected the terminal, or the leader needs it to reconnect (0x98).
     Kicked,
     /// The terminal's credential was revoked (0x87).
     Revoked,
-    /// The terminal was deleted (0x98).
+    /// The terminal or its app was deleted (0x98).
     Deleted,
 }

@@ -10,7 +10,7 @@ use net::link::FromLeader;
 
 use crate::{Readiness, inbox::Forward, logins::Question, messages::ToHub};
 
-/// The event that starts a turn of the hub.
+/// An input of the hub.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A batch from a shard.

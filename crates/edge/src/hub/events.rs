@@ -44,7 +44,7 @@ pub(super) struct Events {
 /// The steps to take for a new Bind, in the order of the fields.
 #[derive(Default)]
 pub(super) struct Admission {
-    /// An older connection whose Bind waited, and must be refused.
+    /// An older connection of the terminal, whose Bind was still waiting and must now be refused.
     pub(super) displaced: Option<ConnId>,
     /// The end of the terminal's previous connection, to be sent now.
     pub(super) close_frames: Option<CloseFrames>,
@@ -144,7 +144,7 @@ impl Events {
         }
     }
 
-    /// Returns the frames that waited for the commit of command `seq`, and any Bind that waited behind them.
+    /// Records the commit of command `seq`. Returns the frames that waited for it, and any Bind behind them.
     pub(super) fn committed(&mut self, seq: u64) -> Option<(CloseFrames, Option<BindAsk>)> {
         let whose = self.waiting.remove(&seq)??;
         self.held_close_frames.get(&whose).filter(|(awaited, _)| *awaited == seq)?;

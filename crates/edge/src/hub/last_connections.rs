@@ -61,7 +61,7 @@ impl Unreported {
         }
     }
 
-    /// Sends one report. Without a live link, the records are kept.
+    /// Sends at most one report, and keeps the records that do not fit. Without a live link, all are kept.
     pub(super) fn report(&mut self, cx: &mut Context, link: &Link) {
         let Self { connections, refusals } = self;
         connections.renew();

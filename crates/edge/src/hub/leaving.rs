@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Leaving {
     pub(super) departure: Departure,
-    /// The intake that was last reported to the current leader.
+    /// The intake at the last `advance`, or `None` if it must be reported again.
     sent_intake: Option<Intake>,
     is_isolated: bool,
     is_drained: bool,
@@ -67,7 +67,7 @@ impl Leaving {
         self.is_isolated = is_isolated;
     }
 
-    /// Disconnects the terminals that are due. Called in every turn.
+    /// Disconnects the terminals that are due, and reports a changed intake to the leader.
     pub(super) fn advance(&mut self, cx: &mut Context, link: &mut Link, terminals: usize) {
         let guidance = self.guidance(link);
         let count = self.departure.poll(cx.now_ms, terminals as u64, guidance);

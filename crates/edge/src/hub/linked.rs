@@ -66,8 +66,8 @@ pub(super) struct Linked {
     lookups: Lookups,
     pub(super) publishes: Publishes,
     pub(super) transients: Transients,
-    /// The sessions that wait for the commit of a QoS 2 step, or of the receipts for dropped pushes, each
-    /// with the sequence number of that batch. Bounded by the sessions' windows and queues.
+    /// The sessions that wait for the commit of a QoS 2 step or of their earlier receipts, each with the sequence
+    /// number of that batch. Bounded by the sessions' windows and queues.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     // Reset when the link is lost.
     resume: Option<Resume>,

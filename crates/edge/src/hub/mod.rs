@@ -135,7 +135,7 @@ impl Hub {
             control_seeds: seeds,
             level,
         } = options;
-        // If the clock was set back, the leader refuses or recognises this incarnation, and a higher one is chosen.
+        // If the clock was set back, the leader may know this incarnation or a later one. The edge then picks another.
         let (edge, incarnation) = (shared.node, Incarnation(now.wall_ms.max(1)));
         let options = EdgeLinkOptions {
             edge,
@@ -262,7 +262,7 @@ impl Hub {
             Event::Deliver(frame @ (Deliver::Relayed(..) | Deliver::Published(..) | Deliver::Reply(..))) => {
                 self.linked.handle_deliver(cx, frame);
             }
-            // The connections are being closed, and their terminals will pull these pushes from another edge.
+            // Drop the other deliveries during a shutdown. The terminals will pull from another edge.
             Event::Deliver(_) if is_stopping => {}
             Event::Deliver(frame) => self.linked.handle_deliver(cx, frame),
             Event::Dialled(level) => self.dialled(level),

@@ -34,7 +34,7 @@ impl Mutes {
         self.other_audience = Some((push, terminals));
     }
 
-    /// Returns the terminals of [`cluster_proto::link::Deliver::OtherAudience`] for a push that has just arrived.
+    /// Returns the terminals that are in the audience of a push that has just arrived, but not among its targets.
     pub(super) fn take_other_audience(&mut self, push: PushId) -> Option<Arc<TerminalSet>> {
         let (_, terminals) = self.other_audience.take().filter(|(next, _)| *next == push)?;
         Some(Arc::new(terminals))

@@ -63,7 +63,7 @@ impl Payloads {
             self.fetch(cx, link, push, shard, None);
             return None;
         };
-        // Remove the stamp, because the latency of a push that is pulled later is not measured.
+        // Remove the stamp, because latency is measured only for a push's first dispatch.
         Some(match message.stamp() {
             Some(_) => self.keep(push, message.message().clone(), None),
             None => message,

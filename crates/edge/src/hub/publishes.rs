@@ -28,7 +28,8 @@ use crate::{
     metrics as names,
 };
 
-/// The maximum number of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded.
+/// The maximum number of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded, or dropped if it
+/// has QoS 0.
 pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
 /// The maximum bytes of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded, or
 /// dropped if it has QoS 0.
@@ -64,7 +65,7 @@ enum PendingKind {
     Single(RequestNo),
     /// A bundle of messages or of PUBRELs, for which sessions on the shard of `conn` wait.
     Bundle(BundleRequesters),
-    /// A QoS 0 message for the log.
+    /// A QoS 0 message that the leader orders among the pushes and then relays.
     Relay(RequestNo, Box<Untracked>),
     /// A retained QoS 0 message, which levels below 8 store with a command of its own instead of `Relay`. The
     /// session gets no response, but its later requests wait in [`Retains`].
@@ -105,7 +106,7 @@ impl BundleRequesters {
     }
 }
 
-/// Sends responses to the shard of `conn`, except those whose connections are delayed.
+/// Sends responses to the shard of `conn`. Those for a connection that the leader has delayed are held back.
 fn respond(
     cx: &mut Context,
     chains: &mut Chains,
@@ -202,7 +203,7 @@ impl Publishes {
         }
     }
 
-    /// Delays the connections that have sent these messages: see [`PublishOutcome::Delay`].
+    /// Holds back the acknowledgements of the connections that have sent these messages: see [`PublishOutcome::Delay`].
     pub(super) fn delay(&mut self, cx: &mut Context, seq: u64, messages: u64, ms: u16) {
         let until_ms = cx.now_ms + u64::from(ms);
         match self.pending.get_mut(seq) {
@@ -230,7 +231,7 @@ pub(super) struct Publisher<'a> {
     pub(super) link: &'a mut Link,
     pub(super) state: &'a mut Publishes,
     pub(super) transients: &'a mut Transients,
-    /// Whether the lane also holds connect or disconnect events.
+    /// Whether the lane also holds connect events, disconnect events or `Mark`s.
     pub(super) has_events: bool,
 }
 

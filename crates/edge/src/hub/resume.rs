@@ -1,4 +1,4 @@
-//! Collects the reports of all shards for Resume, which tells a new leader this edge's state.
+//! Collects the reports of all shards for the resume, which tells the leader this edge's state on a new link.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -68,7 +68,8 @@ impl RetainedAsks {
         }
     }
 
-    /// Handles a page, or returns `answer` if it is for another kind of request. `after` is [`RetainedPage::after`].
+    /// Passes a page to its session, or returns `answer` if it is for another kind of request. The page was read
+    /// between push `after` and the next push.
     pub(super) fn answered(
         &mut self,
         cx: &mut Context,

@@ -105,7 +105,7 @@ impl Transients {
         self.relayed(cx, conn, request, message.order);
     }
 
-    /// Tells the publisher's shard that its QoS 0 message was relayed, and where it is ordered among the
+    /// Tells the publisher's shard that its QoS 0 message was relayed or dropped, and where it is ordered among the
     /// pushes. If `order` is not set, the message follows the last push that this edge has received.
     pub(super) fn relayed(&self, cx: &mut Context, conn: ConnId, request: RequestNo, order: Order) {
         let order = if order.is_set() { order } else { Order::behind(self.dispatched) };

@@ -39,7 +39,7 @@ pub(super) struct Lookups {
     pub(super) values: Values,
     /// The unsent requests of terminals to check whether the pushes that they display are recalled.
     shown: Queue<ShownPushIds>,
-    /// The batches of unanswered lookups, in the order in which the leader responds.
+    /// The requests from `shown` in each unanswered lookup, in the order in which the leader responds.
     shown_under_way: VecDeque<Vec<ShownPushIds>>,
     /// Set once a client has asked for metadata.
     watch: Option<RecallWatch>,
