@@ -163,7 +163,8 @@ impl Departure {
         late.max(if is_unled { UNLED_PER_TICK } else { 0 }).min(terminals)
     }
 
-    /// Schedules refusing CONNECT in `notice_ms`, or at once if load balancers never saw the edge as ready.
+    /// Schedules refusing CONNECT in `notice_ms`, or at once if load balancers never saw the edge as ready. Keeps an
+    /// earlier time that is already scheduled.
     fn give_notice(&mut self, now_ms: EdgeMs, notice_ms: u64) {
         let from_ms = now_ms.saturating_add(if self.has_served { notice_ms } else { 0 });
         self.refuses_from_ms =

@@ -64,18 +64,17 @@ pub struct EdgeLinkOptions {
     pub seed: u64,
     /// The number of commands in the publish lane at which [`EdgeLink::publish`] refuses further ones.
     pub publishes_max: usize,
-    /// The most binds and subscription changes that may wait for a reply. Further ones are refused.
+    /// The number of unanswered binds, unbinds and subscription changes at which only further unbinds are accepted.
     pub requests_max: usize,
 }
 
 /// The link's state machine, owned by the edge's hub. The caller must drain [`EdgeLink::poll_output`] after every
-/// input. Every unanswered command is in exactly one of `publishes`, `outbox` and `requests`, and stays there until the
-/// leader responds (I9, I13).
+/// input. `publishes`, `outbox` and `requests` keep the unanswered commands that a new link must resend (I9, I13).
 #[derive(Debug)]
 pub struct EdgeLink {
     options: EdgeLinkOptions,
-    /// The highest incarnation that a leader has declared dead with `LifeOver`. Initially the first
-    /// incarnation of this process.
+    /// An incarnation that the next one must exceed: the first of this process, or a higher one that a leader named in
+    /// `LifeOver`.
     last_incarnation: Incarnation,
     state: EdgeState,
     draining: bool,
@@ -181,7 +180,7 @@ impl EdgeLink {
         self.state == EdgeState::Live
     }
 
-    /// Returns when the lease ends. Until then, the edge may deliver pushes and accept terminals.
+    /// Returns when the lease ends, even if the link is not live.
     pub fn lease_until_ms(&self) -> EdgeMs {
         self.lease.until_ms()
     }
@@ -338,8 +337,8 @@ impl EdgeLink {
 
     /// Reports the edge's state to the leader, in response to [`EdgeOutput::Welcomed`].
     ///
-    /// Pushes with uncommitted receipts are added to `in_flight`. A share's receipt has the share's number,
-    /// so the reported sets may contain shares as well as terminals.
+    /// Adds the result of `Outbox::uncommitted` to `in_flight`. A share's receipt has the share's number, so the
+    /// reported sets may contain shares as well as terminals.
     pub fn resume(
         &mut self,
         bindings: Vec<BindingReport>,
@@ -432,16 +431,15 @@ impl EdgeLink {
         self.outbox.add_step(step)
     }
 
-    /// Tells the leader which pushes the members of shares have acknowledged, so that it can send them more.
-    /// Credits are not resent on a new link, because the commit of the receipts frees the same room in the
-    /// members' windows.
+    /// Sends credits, so that the leader can assign more pushes to the members of shares. Credits are not resent on a
+    /// new link, because the commit of the receipts frees the same room in the members' windows.
     pub fn credit(&mut self, credits: Vec<Credit>) {
         if self.is_live() {
             self.control(EdgeControl::Credits(credits));
         }
     }
 
-    /// Makes the next flush send the receipts added so far, without waiting to collect more.
+    /// Makes the receipts added so far due at once, without waiting to collect more.
     pub fn hurry_receipts(&mut self) {
         self.outbox.hurry();
     }
@@ -486,7 +484,8 @@ impl EdgeLink {
             return Some(number);
         }
         let is_held = follows_receipts(&body);
-        // The leader must know what a terminal has acknowledged before it hands pushes to its next connection.
+        // Hurries the receipts that the request waits for. The leader must know what a terminal has acknowledged before
+        // it hands pushes to the terminal's next connection.
         if is_held {
             self.outbox.hurry();
         } else if let Some(bind) = body.bind() {
@@ -529,8 +528,8 @@ impl EdgeLink {
         self.lease.unanswered() > 0
     }
 
-    /// Drops the link, so that the leader hands out the pushes again after the next resume. The driver calls this when
-    /// it has discarded deliveries, for example because the lease expired while they were queued.
+    /// Drops the link and searches for the leader again. After the next resume, the leader resends the deliveries that
+    /// the edge has discarded.
     pub fn restart(&mut self, now_ms: EdgeMs) {
         if matches!(self.state, EdgeState::Resuming | EdgeState::Live) {
             self.lose(now_ms, true);
@@ -538,7 +537,8 @@ impl EdgeLink {
     }
 
     fn welcome(&mut self, now_ms: EdgeMs, welcome: Welcome) {
-        // A deposed leader lacks the latest commits, so it would report payloads as purged and terminals as deleted.
+        // Avoids a leader of an earlier term. A deposed leader lacks the latest commits, so it would report payloads as
+        // purged and terminals as deleted.
         let (term, heard_ms) = self.term;
         if welcome.term < term && now_ms < heard_ms + DEPOSED_WITHIN_MS {
             return self.hang_up(now_ms);
@@ -633,9 +633,9 @@ impl EdgeLink {
     }
 
     fn check_leader(&mut self, now_ms: EdgeMs) {
-        // Counts heartbeats instead of time, because an edge that was paused has not read the responses yet.
+        // Counts heartbeats instead of time, so that a pause of the edge is not mistaken for a silent leader.
         let is_silent = self.lease.unanswered() >= HEARTBEATS_MISSED_MAX && now_ms >= self.next_heartbeat_ms;
-        // If this link has not renewed the lease yet, only missed heartbeats end the link.
+        // A lease that ended before the link became live does not end the link.
         let over = self.lease.until_ms() > self.live_since_ms && !self.lease.is_valid(now_ms);
         if over || is_silent {
             return self.lose(now_ms, true);

@@ -15,7 +15,7 @@ use cluster_proto::{
 
 use crate::subscriptions::{FilterTree, filter::is_wildcard};
 
-/// The filters of all edges, in one index for each app, so that a lookup costs the same with any number of edges.
+/// The filters of all edges, in one index for each app, so that a lookup need not search each edge's filters.
 ///
 /// Bounded by the subscriptions of connected terminals, and by those of forgotten edges that wait for [`Self::sweep`].
 #[derive(Debug, Default)]
@@ -150,7 +150,7 @@ impl EdgeFilters {
         edges
     }
 
-    /// Returns false if no edge has a filter of this app and use.
+    /// Returns whether an edge may have a filter of this app and use. Forgotten filters count until they are swept.
     pub fn may_have(&self, app: AppId, used_for: FilterUse) -> bool {
         self.apps.get(&app).is_some_and(|filters| filters.counts[used_for] > 0)
     }

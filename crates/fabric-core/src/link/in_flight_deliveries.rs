@@ -1,7 +1,6 @@
 //! The leader's record of pushes *in flight*: handed to an edge, and without a committed receipt.
 //!
-//! The record is deliberately a superset. A terminal that disconnects stays in it until its receipt arrives,
-//! or the push is withdrawn or settled.
+//! The record is deliberately a superset. For example, a disconnect alone does not remove a terminal from it.
 //!
 //! An extra entry does little harm: it costs a request to the edge, or a push that was only queued counts as
 //! sent. With a missing entry, the leader could settle a push as unsent while the terminal is reading it.

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-/// How many refusals of a lane the tables remember. Apply depends on this value.
+/// The tables remember the refusals among at least this many of a lane's latest commands. Apply depends on this value.
 ///
 /// An edge sends no publish further than this ahead of its oldest unanswered one. Otherwise the tables could
 /// forget that the oldest was refused, and the next link would report it as accepted.
@@ -40,7 +40,7 @@ impl<T> Lane<T> {
         Some(self.push_anyway(build))
     }
 
-    /// Like `push`, but ignores the limit. Only for commands that cannot be refused and are bounded elsewhere.
+    /// Like `push`, but ignores the limit. The caller must bound these commands itself.
     pub fn push_anyway(&mut self, build: impl FnOnce(u64) -> T) -> u64 {
         let seq = self.last_seq() + 1;
         self.kept.push_back(Some(build(seq)));

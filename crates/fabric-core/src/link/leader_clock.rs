@@ -8,8 +8,8 @@ use cluster_proto::{EdgeMs, LeaderMs, PushHead};
 /// is wrong for at most that long.
 const SAMPLES_MAX: usize = 8;
 
-/// An estimate of the leader's clock that is never behind the real one. So no push is delivered after its expiry (I3),
-/// even if the process was paused while the frame waited in its socket.
+/// An estimate of the leader's clock that is not behind the real one, unless that was just set forward. So no push is
+/// delivered after its expiry (I3), even if the process was paused while the frame waited in its socket.
 ///
 /// The leader reads its clock after the edge has sent its request. The reported time is therefore an upper
 /// bound on what the leader's clock showed when the request was sent. The estimate uses the tightest of the

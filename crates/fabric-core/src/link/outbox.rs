@@ -19,8 +19,7 @@ const IN_FLIGHT_MAX: u64 = 2;
 /// because much of a batch's cost does not depend on its size (measured: a push reached 100,000 terminals in
 /// 4 s instead of 6).
 const GATHER: u64 = 10;
-/// The maximum time that receipts are collected for a batch. They are sent at once if a connection begins, ends or
-/// waits for them.
+/// The upper limit on the collection time that `GATHER` gives.
 const GATHER_MS_MAX: u64 = 250;
 /// The least time to collect receipts, unless the last commit is known to have been fast enough for less. The leader
 /// may delay a small batch on purpose (`Receipts::may_wait`), so a commit's duration is known only within a range.
@@ -56,7 +55,7 @@ pub struct Outbox {
     gather_ms: u64,
     /// When the open batch is due. It is closed earlier if it is full.
     due_ms: EdgeMs,
-    /// The sequence number of the last batch for whose commit a request, connection or exchange waits.
+    /// The sequence number of the last batch that was hurried, because something waits for its commit.
     awaited: u64,
     /// The last result of [`Outbox::take_awaited`] on this link.
     announced: u64,
@@ -95,8 +94,8 @@ impl Outbox {
         }
     }
 
-    /// Like [`Self::add`], for a share. A receipt that says "not written" is sent at once, so that the leader
-    /// can give the push to another member.
+    /// Like [`Self::add`], for a share. Hurries a receipt that may leave the push pending, so that the leader can give
+    /// the push to another member.
     pub fn add_of_share(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
         self.open_share_receipts += 1;
         self.add(push, outcome, share);
@@ -180,7 +179,7 @@ impl Outbox {
         self.closed.answer_upto(seq);
         if let Some((_, sent_ms, wait_ms)) = self.timed.take_if(|(timed, ..)| *timed <= seq) {
             // The leader may have delayed the batch by up to `wait_ms`, so the commit itself took between `shortest`
-            // and `longest`. The previous estimate is only clamped to that range.
+            // and `longest`. The collection time is therefore clamped to `GATHER` times that range.
             let longest = now_ms.ms_since(sent_ms);
             let shortest = longest.saturating_sub(wait_ms);
             let gather_ms = self.gather_ms.max(GATHER_MS_LIGHT).clamp(GATHER * shortest, GATHER * longest);

@@ -13,10 +13,10 @@ use cluster_proto::drain::AT_ONCE;
 
 /// The target for how long a reconnecting terminal waits for an edge.
 const WAIT_MS: u64 = 1_000;
-/// The number of terminals that are disconnected in the first round. This many may always be between edges.
+/// The number of terminals that may be disconnected at the start. This many may always be between edges.
 pub const FIRST: u64 = 100;
-/// The number of arrivals per round at or above which the edges count as busy with moved terminals. Fewer arrivals are
-/// taken for ordinary reconnects.
+/// The number of arrivals, within `WAIT_MS` plus the reconnect pause, from which the edges count as busy with moved
+/// terminals. Fewer arrivals are taken for ordinary reconnects.
 const BUSY_FROM: u64 = 20;
 /// The longest reconnect pause that is measured. A longer one counts as 0.
 const PAUSE_MS_MAX: u64 = 10_000;
@@ -39,8 +39,8 @@ pub struct Pace {
 enum Pause {
     #[default]
     Unknown,
-    /// The measurement began with the first round of disconnects. It ends when half as many terminals have
-    /// arrived as that round disconnected. `awaited` is the number still missing.
+    /// The measurement began with the first group of terminals that was disconnected. It ends when half as many
+    /// terminals have arrived. `awaited` is the number still missing.
     Measuring {
         since_ms: u64,
         awaited: u64,
@@ -48,7 +48,7 @@ enum Pause {
     Known(u64),
 }
 
-/// Counts of terminals as (time, count), oldest first, with at most one entry per tick.
+/// Counts of terminals as (time, count), oldest first.
 #[derive(Debug, Default)]
 struct Counts(VecDeque<(u64, u64)>);
 

@@ -5,7 +5,7 @@ use tungstenite::handshake::derive_accept_key;
 const PATH: &str = "/mqtt";
 /// The subprotocols in order of preference. Clients must offer `mqtt` [MQTT-6.0.0-3], but some for MQTT 3.1 do not.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
-/// The maximum request length, which leaves room for a browser's cookies.
+/// The length at which an incomplete request is refused. It leaves room for a browser's cookies.
 const LEN_MAX: usize = 8 * 1024;
 const HEADERS_MAX: usize = 64;
 const END: &[u8] = b"\r\n\r\n";
@@ -26,8 +26,8 @@ pub(in crate::shard) struct Refused {
 }
 
 impl Refused {
-    /// The refusal of a client behind a trusted proxy that exceeds the limits for its address. If the edge
-    /// only closed the connection, the proxy would consider the edge down.
+    /// The refusal of a client that exceeds the limits for its address and connects through a trusted proxy. If the
+    /// edge only closed the connection, the proxy would consider the edge down.
     pub(in crate::shard) const TOO_MANY: Self = Self {
         status: "429 Too Many Requests",
         header: "Retry-After: 1\r\nAccess-Control-Allow-Origin: *\r\n",
@@ -50,12 +50,12 @@ impl Refused {
 }
 
 impl Request {
-    /// Returns all bytes received, if they hold a complete head.
+    /// Returns all bytes received, if they include the end of the HTTP headers.
     pub(in crate::shard) fn complete(&self) -> Option<&[u8]> {
         self.bytes.windows(END.len()).any(|four| four == END).then_some(&self.bytes)
     }
 
-    /// Returns all bytes received, if they hold the complete head of a request for the inbox.
+    /// Like `complete`, but only if the request is for the inbox.
     pub(in crate::shard) fn for_inbox(&self) -> Option<&[u8]> {
         let target = self.bytes.split(|byte| *byte == b' ').nth(1)?;
         self.complete().filter(|_| target.starts_with(b"/inbox"))

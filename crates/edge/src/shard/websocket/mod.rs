@@ -208,7 +208,7 @@ impl WebSocket {
         self.take_head(of_head);
         let of_payload = taken - of_head;
         self.out_left -= of_payload;
-        // No payload was written. `Interrupted` makes the caller retry until the socket blocks.
+        // If no payload was written, `Interrupted` makes the caller retry until the socket blocks.
         if of_payload == 0 { Err(io::ErrorKind::Interrupted.into()) } else { Ok(of_payload) }
     }
 
@@ -232,7 +232,7 @@ impl WebSocket {
         !self.head.is_empty() || (self.pong.is_some() && self.out_left == 0)
     }
 
-    /// Buffers a ping, unless other output is waiting. Returns whether it did.
+    /// Queues a ping, unless a frame is still being written or the WebSocket is closing. Returns whether it did.
     pub(super) fn ping(&mut self) -> bool {
         let is_idle = self.head.is_empty() && self.out_left == 0 && !self.is_closing;
         if is_idle {
@@ -241,7 +241,7 @@ impl WebSocket {
         is_idle
     }
 
-    /// Queues a Close frame, after which no data may be written.
+    /// Queues a Close frame, after which no data may be written. Does nothing in the middle of a data frame.
     pub(super) fn close(&mut self, code: CloseCode) {
         self.close_with(&u16::from(code).to_be_bytes());
     }

@@ -45,7 +45,7 @@ fn client() -> Client<Wire> {
     Client::from_raw_socket(Wire::default(), Role::Client, Some(WebSocketConfig::default()))
 }
 
-/// Returns a masked frame, as a client sends it.
+/// Returns a masked frame, as a client sends it. `first` is the byte with the flags and the opcode.
 fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
     let mask = [0xA5, 0x00, 0xFF, 0x3C];
     let mut frame = vec![first];

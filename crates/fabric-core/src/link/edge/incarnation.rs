@@ -9,8 +9,8 @@ impl EdgeLink {
         self.options.incarnation
     }
 
-    /// Returns the number for the next incarnation. This is `wall_ms`, unless an earlier incarnation began
-    /// while the clock was ahead: the result exceeds every incarnation that this edge knows of.
+    /// Returns the number for the next incarnation: `wall_ms`, raised if necessary to exceed every incarnation that
+    /// this edge knows of.
     pub fn next_incarnation(&self, wall_ms: u64) -> Incarnation {
         Incarnation(wall_ms.max(self.options.incarnation.max(self.last_incarnation).0 + 1))
     }

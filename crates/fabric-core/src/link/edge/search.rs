@@ -6,7 +6,8 @@ use super::{EdgeLink, EdgeOutput, EdgeState};
 
 /// The time limit for establishing a QUIC connection.
 pub(super) const DIAL_TIMEOUT_MS: u64 = 1_000;
-/// The first and the longest delay between attempts. They are short, because terminals wait while no leader is known.
+/// The first and the highest ceiling of the delay between attempts. They are low, because terminals wait while no
+/// leader is known.
 pub(super) const BACKOFF_MS: (u64, u64) = (50, 1_000);
 /// The delay before a refused edge retries. An edge is refused, for example, while another process runs with
 /// its node id. The delay is long, so that this other process reaches a new leader first after a failover.
@@ -18,7 +19,7 @@ impl EdgeLink {
     /// Restarts the backoff: the current and the next delay between two attempts to find a leader are the shortest.
     pub fn reset_backoff(&mut self, now_ms: EdgeMs) {
         self.backoff.reset();
-        // A delay above the longest backoff is the pause after a refusal, which is not shortened.
+        // Does not shorten a remaining wait that exceeds the longest backoff, because such a wait follows a refusal.
         if self.state == EdgeState::Searching && self.deadline_ms <= now_ms + BACKOFF_MS.1 {
             self.deadline_ms = self.deadline_ms.min(now_ms + BACKOFF_MS.0);
         }
