@@ -27,9 +27,9 @@ impl<T: Transport> Shard<T> {
         self.deliver_burst();
     }
 
-    /// Closes a connection whose terminal has connected again. The packets that have already arrived are
-    /// handled first, because the last may be a DISCONNECT. A second call means that the leader has stopped
-    /// waiting for those packets, and closes the connection at once.
+    /// Closes a connection that is taken over. The packets that have already arrived are handled first, because
+    /// the last may be a DISCONNECT. A second call closes the connection at once, because the leader may have
+    /// stopped waiting for those packets.
     pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
@@ -44,7 +44,7 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Reads from a connection that was taken over, only once per call so that other connections get their
-    /// turn. Closes the connection if no more bytes have arrived.
+    /// turn. Closes the connection once there is nothing more to read, or after `LAST_READS_MAX` reads.
     pub(super) fn read_after_takeover(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let left =

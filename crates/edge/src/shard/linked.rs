@@ -13,7 +13,7 @@ use crate::{
 /// link leads to.
 #[derive(Debug)]
 pub(super) struct Linked {
-    /// The current link. Deliveries of any other link are discarded.
+    /// The link whose deliveries the shard accepts, or the default value while there is none.
     pub(super) no: LinkNo,
     pub(super) shared: Arc<SharedLink>,
     by_no: foldhash::HashMap<TerminalNo, u32>,

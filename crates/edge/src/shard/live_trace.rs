@@ -13,7 +13,7 @@ use net::live_trace::{About, Target};
 use super::{Shard, Transport};
 use crate::{codec::Outgoing, messages::Attribution};
 
-/// The maximum number of characters of a topic or filter in an event.
+/// The maximum number of characters of a topic, filter or error text in an event.
 const TEXT_LEN_MAX: usize = 256;
 /// The maximum number of one packet's filters in an event.
 const FILTERS_MAX: usize = 8;

@@ -1,5 +1,5 @@
-//! Looks up the metadata that has not arrived with a push. Sessions that wait together share one lookup and one copy of
-//! the message. Also looks up each terminal's values for a template.
+//! Looks up the metadata that has not arrived with a push. Sessions that wait together share one lookup.
+//! Also looks up each terminal's values for a template.
 
 use cluster_proto::{
     PushId,

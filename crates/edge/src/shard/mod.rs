@@ -5,7 +5,7 @@
 //! drives it one step at a time.
 //!
 //! - [`connection`]: the state of one terminal's connection, which is kept in [`slots`].
-//! - [`ready`]: the list of connections whose socket is ready.
+//! - [`ready`]: the queue of connections to serve.
 //! - [`io`]: reads and writes sockets, and decodes packets.
 //! - [`act`]: performs the actions that sessions request.
 //! - [`publishing`]: forwards what terminals publish.
@@ -128,11 +128,11 @@ const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
 /// reading the responses. Deliveries alone never reach this limit: they exceed `TRANSIENT_ROOM` by at most
 /// one packet, and the payload of a large message does not count.
 const OUT_PAUSE: usize = MQTT_PACKET_LEN_DEFAULT + 2 * TRANSIENT_ROOM;
-/// How long a closing connection stays open, so that the terminal can read its last packets.
+/// How long a closing connection may stay open, so that the terminal can read its last packets.
 const CLOSING_MS: u64 = 2_000;
 /// The resolution of timeouts.
 const TICK_MS: u64 = 1_000;
-/// While this many messages wait for a busy hub, further QoS 0 messages for the hub are dropped.
+/// While this many messages wait for a busy hub, further QoS 0 messages that need no response are dropped.
 const GATHERED_TRANSIENT_MAX: usize = 16 * 1024;
 /// A bundle of terminals' messages for the log may wait for more while it has fewer than this many.
 const SMALL_BUNDLE: usize = 8;
@@ -150,7 +150,7 @@ pub(crate) struct Shard<T> {
     last_serial: u64,
     /// The slot at which the next search for terminals to redirect or disconnect starts.
     next_to_leave: usize,
-    /// The lowest slot that got a WebSocket ping at the last tick: see [`pings`].
+    /// The slot at which the last tick's round of WebSocket pings started: see [`pings`].
     next_to_ping: usize,
     linked: linked::Linked,
     subscriptions: Subscriptions,
@@ -171,7 +171,7 @@ pub(crate) struct Shard<T> {
     /// The source of assigned client ids, which must not be guessable.
     random: StdRng,
 
-    /// Connections with output that was not written yet.
+    /// The slots of the connections to write at the end of the batch.
     dirty: Vec<u32>,
     ready: ReadyList,
     read_buffer: BytesMut,
@@ -346,8 +346,7 @@ impl<T: Transport> Shard<T> {
 
     /// Returns the time and the output room to pass to a session. Without the lease the room is 0, so the
     /// session queues its deliveries. The lease of a new link counts only once the shard has handled
-    /// `LinkLive`. The withdrawals and revocations that the shard has missed precede that message in its
-    /// inbox.
+    /// `LinkLive`, because the withdrawals and revocations that it has missed precede that message in its inbox.
     fn moment(&self, slot: u32) -> Moment {
         let room = if self.may_write_pushes() { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }

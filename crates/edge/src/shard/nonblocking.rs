@@ -1,4 +1,4 @@
-//! Lets a [`Stream`] use a tokio socket, which a connection has until its handshakes are done.
+//! Lets a [`Stream`] use a tokio socket, for handshakes and HTTP requests.
 
 use std::io::{self, IoSlice, Read, Write};
 

@@ -143,7 +143,8 @@ impl Entrance {
         None
     }
 
-    /// Replaces `peer` with the client's address when a proxy reports it.
+    /// Performs the handshakes and checks the limits by address. If a proxy reports the client's address, it
+    /// replaces `peer`.
     async fn handshakes(&self, mut tcp: TcpStream, peer: &mut SocketAddr) -> Result<Purpose, Stopped> {
         if self.proxy_protocol {
             let reported = proxy::read(&mut tcp).await;

@@ -1,4 +1,4 @@
-//! Passes the languages and time zones that terminals report to the hub.
+//! Forwards terminals' reports of their language and time zone to the hub.
 
 use cluster_proto::{link::PublishResult, profile::ProfileChange};
 use fabric_core::mqtt::RequestNo;

@@ -17,7 +17,7 @@ const V1_LEN_MAX: usize = 107;
 const V2_HEAD_LEN: usize = 16;
 /// Version 2, command LOCAL.
 const V2_LOCAL: u8 = 0x20;
-/// The limit on the addresses and the fields that proxies add (names, certificates). The format allows 64 KiB.
+/// The maximum length of a version 2 header's addresses and optional fields. The format allows 64 KiB.
 const V2_LEN_MAX: usize = 4 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -133,7 +133,7 @@ mod tests {
             (1, 0x11, &with_name[..], address("198.51.100.7:40000")),
             (0, 0x11, &v4[..], None),
             (0, 0, &[][..], None),
-            // Health checks: a family without addresses, and an unknown family.
+            // Health checks (LOCAL): IPv4 with its addresses missing, and an unknown family.
             (0, 0x11, &[][..], None),
             (0, 0xFF, &[1, 2, 3][..], None),
         ] {

@@ -18,9 +18,9 @@ use crate::{
 pub(super) struct Published {
     /// The position among the pushes that the connection's QoS 0 messages get when they bypass the log.
     pub(super) order: Order,
-    /// The number of the connection's requests in the publish lane that wait for the leader's response.
+    /// The number of unanswered requests in the publish lane that the connection's end must wait for.
     pub(super) uncommitted: u32,
-    /// Whether a QoS 0 message was forwarded to other edges since the connection's last message for the log.
+    /// Whether a QoS 0 message may have been forwarded to other edges since the connection's last fence.
     pub(super) has_forwarded: bool,
 }
 
@@ -91,7 +91,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Orders the connection's next messages for the log after the QoS 0 messages that it has forwarded to other edges.
+    /// Keeps the connection's next logged messages from overtaking its QoS 0 messages that went to other edges.
     pub(super) fn fence(&mut self, slot: u32) {
         let connection = self.connections.get_mut(slot as usize);
         if connection.is_some_and(|connection| std::mem::take(&mut connection.published.has_forwarded)) {
@@ -99,7 +99,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Delivers a QoS 0 message to this edge's subscribers without the leader, and forwards it if other edges need it.
+    /// Delivers a QoS 0 message directly to this edge's subscribers. Also forwards it if the leader wants such
+    /// messages, for other edges or for shares.
     pub(super) fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
         self.counters.published[Qos::AtMostOnce as usize].add(1);
         let is_forwarded = self.linked.shared.forwards_transient();

@@ -159,7 +159,7 @@ impl Driver {
         }
     }
 
-    /// Runs the tick if it is due, and returns the time until the next.
+    /// Runs the tick if it is due, and then returns zero. Otherwise returns the time until it is due.
     fn tick(&mut self) -> Duration {
         let now = Instant::now();
         if self.tick_at > now {
@@ -190,7 +190,7 @@ impl Driver {
             && let Poll::Ready(Ok(())) = self.hub.poll_reserve(cx)
             && let Some(batch) = self.shard.take_for_hub()
         {
-            // Fails only if the hub has ended, after it has sent `Stop`.
+            // Cannot fail, because the room is reserved.
             let _ = self.hub.send_item(batch);
         }
     }

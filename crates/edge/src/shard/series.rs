@@ -48,7 +48,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Calls `then` for each connection after its session has taken the series.
+    /// Delivers the collected series, and calls `then` after each connection.
     pub(super) fn deliver_series_and(&mut self, mut then: impl FnMut(&mut Self, u32)) {
         let series = std::mem::take(&mut self.series);
         let Some(first) = series.first() else { return };

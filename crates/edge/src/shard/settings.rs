@@ -15,7 +15,7 @@ const VERIFIED_TOGETHER_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Recheck {
-    /// The number of the client certificate rules at the last check; `None` if TLS is not served.
+    /// The version of the client certificate rules at the last check; `None` if TLS is not served.
     rules_no: Option<u32>,
     /// The connections whose chains have yet to be verified.
     slots: Vec<u32>,

@@ -19,11 +19,11 @@ const READS_MAX: usize = 4;
 pub(crate) struct Socket {
     stream: Stream<Tcp>,
     websocket: Option<Box<WebSocket>>,
-    /// Whether the last read stopped at its limit, so that input may remain even if TCP is not readable.
+    /// Whether input may remain even if TCP is not readable, as after a read that stopped at its limit.
     has_more: bool,
     pub(super) is_proxied: bool,
     certificate: Option<Box<tls::ClientCertificate>>,
-    /// The number of the client certificate rules that the TLS handshake used, if there was one.
+    /// The version of the client certificate rules that the TLS handshake used, if there was one.
     pub(super) tls_rules_no: u32,
     /// The connection's entry in the connection limiter, which is released on drop.
     place: LimiterEntry,

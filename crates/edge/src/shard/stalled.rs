@@ -1,5 +1,5 @@
-//! Handles connections that make no progress, because their packets wait for the leader or their terminal does not
-//! read.
+//! Handles *stalled* connections, whose decoding is paused. They wait for the leader, for a rate limit, for memory
+//! or for their terminal to read.
 
 use bytes::BytesMut;
 use fabric_core::mqtt::CloseCause;
@@ -7,7 +7,7 @@ use fabric_core::mqtt::CloseCause;
 use super::{READ_LEN, Shard, Transport};
 use crate::{codec, log_limiter::Limit};
 
-/// How far a stalled connection is read in search of PINGREQ, acknowledgements or DISCONNECT.
+/// How many bytes are read ahead in search of PINGREQ, acknowledgements or DISCONNECT.
 const READ_AHEAD_MAX: usize = 4 * READ_LEN;
 /// A connection whose output is full is closed after this long without progress.
 const NO_PROGRESS_MS: u64 = 30_000;
@@ -25,8 +25,8 @@ impl<T: Transport> Shard<T> {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.is_output_full() {
-            // The flag makes the shard read ahead whenever bytes arrive. It stays unset under the publish
-            // rate limit, which is meant to slow down reading.
+            // The flag lets the shard look for acknowledgements between ticks. It stays unset during a pause
+            // for a rate limit or for memory, which is meant to slow down reading.
             connection.has_stalled_long = connection.paused_until_ms().is_none();
             return self.handle_out_of_turn(slot);
         }
@@ -67,7 +67,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads what has arrived without decoding it, and calls `look` with all of the connection's undecoded bytes.
+    /// Reads without decoding until about `READ_AHEAD_MAX` bytes wait or no more have arrived. Then calls `look`
+    /// with all of the connection's undecoded bytes.
     pub(super) fn read_ahead<R>(&mut self, slot: u32, look: impl FnOnce(&mut BytesMut) -> R) -> Option<R> {
         let connection = self.connections.get_mut(slot as usize)?;
         let mut unread = connection.unread.take().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Decides which connections of a shard get a message that has no audience: a QoS 0 message, or a push for best-effort
-//! subscribers.
+//! Decides which connections of a shard get a message without status: a QoS 0 message, or the best-effort copy
+//! of a push.
 
 use std::sync::Arc;
 

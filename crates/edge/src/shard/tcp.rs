@@ -18,8 +18,8 @@ pub(super) struct Tcp {
     stream: TcpStream,
     pub(super) is_readable: bool,
     pub(super) is_writable: bool,
-    /// Whether EOF, an error or TCP urgent data is pending. A short read then does not prove that the socket
-    /// is empty, and no further event would report the rest.
+    /// Whether EOF, an error or TCP urgent data has been reported. A short read then does not prove that the
+    /// socket is empty, and no further event would report the rest.
     may_stop_early: bool,
 }
 

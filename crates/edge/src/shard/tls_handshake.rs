@@ -82,7 +82,7 @@ async fn finish(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
 
 fn process(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
     let Err(error) = tls.process_new_packets() else { return Ok(()) };
-    // The alert is sent without waiting: a client that does not read does not get it.
+    // Send the TLS alert without waiting. It is lost if the socket is full.
     let _ = flush_tls(tls, &mut Nonblocking(tcp));
     Err(tls::io_error(error))
 }

@@ -42,7 +42,7 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Adds a message to the burst. By the end of the batch at the latest, the burst is delivered to every
+    /// Adds a message to the burst. By the end of the batch at the latest, the burst is offered to every
     /// matching subscriber of this shard. That needs neither a leader nor a lease.
     pub(super) fn gather(&mut self, message: Transient) {
         if !self.burst.takes(&message) {
@@ -87,8 +87,8 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Queues messages on one topic for the subscriptions that are being committed. Messages without a log
-    /// position are skipped, because the session could not tell whether they were published after the commit.
+    /// Queues messages on one topic for the subscriptions that are being committed. Messages without an
+    /// `order.position` are skipped, because the session could not tell whether they were published after the commit.
     fn queue_for_pending(&mut self, messages: &[Transient]) {
         for message in messages.iter().filter(|message| message.untracked.order.is_set()) {
             let slots = self.subscriptions.matching(message.place(), Matching::Pending);
@@ -149,8 +149,8 @@ impl<T: Transport> Shard<T> {
         self.deliver_queued_without_lease(slot);
     }
 
-    /// Writes queued QoS 0 messages if the edge has no lease. They need none, but [`Shard::moment`] then
-    /// gives the session no room.
+    /// Writes queued QoS 0 messages if the edge has no lease. Such messages need no lease, but without one
+    /// [`Shard::moment`] gives the session no room.
     pub(super) fn deliver_queued_without_lease(&mut self, slot: u32) {
         if !self.may_write_pushes() {
             let room = self.room_below(TRANSIENT_ROOM, slot);
