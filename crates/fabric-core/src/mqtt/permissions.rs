@@ -111,7 +111,7 @@ impl Permissions {
         }
     }
 
-    /// Returns whether the terminal may receive a message for a subscription, which may predate these permissions.
+    /// Returns whether the terminal may receive a message on `topic`. Its subscription may predate these permissions.
     #[inline]
     pub fn may_receive(&self, topic: &str) -> bool {
         (self.get().subscribe.is_none() && self.get().rules.is_none()) || self.may_subscribe(topic)

@@ -1,4 +1,4 @@
-//! The MQTT reason codes. All mappings from close causes and refusals to reason codes are in this module.
+//! The MQTT reason codes, and the mappings to them from close causes and refusals.
 
 use std::fmt;
 
@@ -124,7 +124,7 @@ impl fmt::Display for Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Denial {
     Expired,
-    /// An operator has revoked the credential.
+    /// The credential or client certificate is revoked, or the key that signed the credential has been removed.
     Revoked,
     /// The credential's terminal or app is deleted.
     Deleted,
@@ -160,20 +160,20 @@ pub enum CloseCause {
     Refused(Reason),
     /// CONNECT was refused, because its credential is authentic but no longer valid.
     Denied(Denial),
-    /// The terminal broke the protocol or a limit, failed to re-authenticate, or had a PUBLISH refused under MQTT
-    /// 3.1.1, which has no negative acknowledgement.
+    /// The terminal broke the protocol or a limit, or failed to re-authenticate. Or its PUBLISH was refused, and no
+    /// acknowledgement can report that (QoS 0, or before MQTT 5).
     Peer(Reason),
     /// The terminal was silent for one and a half times the Keep Alive ([MQTT-3.1.2-22]).
     KeepAliveTimeout,
     /// The credential expired during the connection. MQTT has no specific code for this, so 0x87 is sent.
     CredentialExpired,
-    /// The leader ended the binding.
+    /// The leader ended the binding, or the edge itself found that the terminal is no longer authorized.
     Unbound(UnbindReason),
     ServerShuttingDown,
     /// The edge cannot serve the connection now. For example, it cannot reach the leader, or the leader has
     /// refused a request whose acknowledgement has no way to report a failure.
     ServerUnavailable,
-    /// The terminal reads too slowly: the connection's output has exceeded its bound.
+    /// The terminal reads too slowly: the connection's output is full.
     TooSlow,
     /// This edge redirects its terminals temporarily.
     UseAnotherServer,

@@ -13,7 +13,7 @@ use super::action::{Action, RequestNo};
 /// The retained messages that one subscription has yet to receive.
 #[derive(Clone, Debug)]
 pub(super) struct Ask {
-    /// The filter, which is not shared.
+    /// The filter, which is never that of a shared subscription.
     pub(super) filter: Box<str>,
     pub(super) qos: Qos,
     pub(super) identifier: Option<u32>,

@@ -36,7 +36,7 @@ pub(super) struct Opening {
     pub(super) keep_alive_s_asked: u16,
     receive_maximum: u16,
     pub(super) packet_len_max: u32,
-    /// The Maximum Packet Size of CONNACK, which limits the terminal's packets.
+    /// The Maximum Packet Size that CONNACK announces, which limits the terminal's packets.
     pub(super) announced_len_max: u32,
     alias_maximum: u16,
     pub(super) extras: Extras,
@@ -232,7 +232,8 @@ impl<M: MessageHandle> Session<M> {
         let answered = match malformed.version {
             Some(version) => {
                 self.cx.version = version;
-                // MQTT 3.1.1 sends CONNACK only for an unsupported version ([MQTT-3.1.2-2], [MQTT-3.1.4-1]).
+                // Before MQTT 5, a malformed CONNECT gets a CONNACK only if its version is unsupported ([MQTT-3.1.2-2],
+                // [MQTT-3.1.4-1]).
                 version.is_v5() || malformed.reason == Reason::UNSUPPORTED_VERSION
             }
             None => false,

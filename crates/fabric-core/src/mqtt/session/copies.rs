@@ -77,7 +77,7 @@ impl<M: MessageHandle> Live<M> {
             if !has_copies {
                 return false;
             }
-            // The subscriptions have changed since an earlier connection split the push.
+            // The subscriptions have changed since an earlier connection split the push. Write a single copy.
             let View { identifiers, retain } =
                 self.subscriptions.view_of_push(message.message(), self.no, None);
             let retain = retain || waiting.queued.head.id().is_retained();

@@ -20,8 +20,8 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
-    /// Handles a dispatched push. A terminal that is not live skips it, and pulls it later. A share's push that cannot
-    /// be queued is returned to the leader.
+    /// Handles a dispatched push. A terminal that is not live for the push's priority skips it, and pulls it later. A
+    /// share's push that cannot be queued is returned to the leader.
     pub fn handle_push(&mut self, at: Moment, queued: Queued<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let Some(shared) = queued.shared else { return live.take_pushes(cx, at, iter::once(queued), out) };
@@ -131,8 +131,8 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Gives a share's push back to the leader, unless this connection or an earlier one has written it. A
-    /// written delivery continues until it is acknowledged ([MQTT-3.10.4-3]).
+    /// Gives a share's push back to the leader, unless this connection or an earlier one may have written it. A written
+    /// delivery continues until it is acknowledged ([MQTT-3.10.4-3]).
     pub fn reclaim(
         &mut self,
         at: Moment,
@@ -186,8 +186,8 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Delivers a message without status, once and with QoS 0. The caller's index must have found a matching
-    /// subscription. `own` means that this terminal published the message.
+    /// Decides whether the caller writes a message without status now, with QoS 0. The caller's index must have found a
+    /// matching subscription. `own` means that this terminal published the message.
     pub fn offer_untracked<'a>(
         &mut self,
         at: Moment,
@@ -345,7 +345,7 @@ impl<M: MessageHandle> Live<M> {
                     push_receipt(push, share, Outcome::Sent, out);
                 }
             }
-            // The terminal has acknowledged the push, so its receipt has been emitted.
+            // The exchange is past its PUBLISH, and needs no further receipt.
             Phase::Receive(_) | Phase::PubRelSent => {}
             Phase::Begin(_) | Phase::Ready => {
                 let packet_id = entry.packet_id;

@@ -76,8 +76,8 @@ impl<M: MessageHandle> Live<M> {
                 Matching::BestEffort if is_later && subscriptions.wants_with_status(message, own) => {
                     return None;
                 }
-                // The subscription may have been committed before this push, which then also arrives with
-                // status. Drop this copy: QoS 0 allows a loss, but not a duplicate.
+                // A resent SUBSCRIBE may have been committed before this push, which then also arrives with status.
+                // Drop this copy: QoS 0 allows a loss, but not a duplicate.
                 Matching::BestEffort if is_uncertain && subscriptions.wants_with_status(message, own) => {
                     dropped += 1;
                     return None;

@@ -72,7 +72,7 @@ impl<M: MessageHandle> Live<M> {
         let packet_id = ack.packet_id;
         let Some(entry) = self.written_delivery(packet_id) else {
             if !ack.reason.is_error() {
-                // The exchange has ended here, but the terminal still waits for PUBREL.
+                // The session has no written delivery with this id, but the terminal waits for PUBREL.
                 let reason = Reason::PACKET_ID_NOT_FOUND;
                 out.push(Action::Send(Packet::PubRel(Ack { packet_id, reason })));
             }
@@ -108,7 +108,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Continues an exchange after PUBREC by sending PUBREL. A persistent session commits the step first.
+    /// Advances a QoS 2 exchange to PUBREL. A persistent session commits the step before it sends the packet.
     pub(super) fn receive(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         let recorded = self.is_persistent();
         let Some(entry) = self.deliveries.window.get_mut(packet_id) else { return };

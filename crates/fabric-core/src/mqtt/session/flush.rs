@@ -70,8 +70,8 @@ impl<M: MessageHandle> Live<M> {
         self.ask_retained(out);
     }
 
-    /// Queues dispatched pushes for the terminal itself, and flushes. Those with QoS 1 are written without being queued
-    /// if nothing has to precede them.
+    /// Queues dispatched pushes for the terminal itself, and flushes. An ordinary QoS 1 push may bypass the queue if
+    /// nothing has to precede it.
     pub(super) fn take_pushes(
         &mut self,
         cx: &Context,
@@ -300,7 +300,7 @@ impl<M: MessageHandle> Live<M> {
                 } else if given != 0 {
                     self.deliveries.window.remove(given);
                 }
-                // The message is discarded as if it had been sent ([MQTT-3.1.2-25]).
+                // A PUBLISH that is too large is dropped, and later deliveries continue ([MQTT-3.1.2-25]).
                 match share {
                     None => self.skip(cx, (push, kind), reason, at.ms, out),
                     Some(_) => push_receipt(push, share, returned.unwrap_or(Outcome::Dropped(reason)), out),
@@ -340,7 +340,7 @@ impl<M: MessageHandle> Live<M> {
         })
     }
 
-    /// Adds the Topic Alias and the Message Expiry Interval to a PUBLISH, and returns it with its size in
+    /// Completes a PUBLISH with its per-terminal properties, such as the Topic Alias, and returns it with its size in
     /// bytes. Every delivery passes through here.
     #[inline(always)]
     pub(super) fn delivery<H: Borrow<M>>(
@@ -389,8 +389,8 @@ impl<M: MessageHandle> Live<M> {
     #[inline]
     pub(super) fn waiting(&self, queued: Queued<M>) -> Waiting<M> {
         let qos = self.qos_of(&queued);
-        // A persistent session commits a QoS 2 exchange before it writes the PUBLISH. This push has no
-        // exchange to resume, so it was never sent.
+        // Clear DUP for a QoS 2 push of a persistent session. Its exchange is committed before the PUBLISH is written,
+        // so a push without an exchange to resume was never sent.
         let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_persistent());
         let metadata = match self.extras.metadata_of(queued.head.id()) {
             Metadata::Missing if queued.message.as_ref().is_some_and(M::has_metadata) => Metadata::Ready,

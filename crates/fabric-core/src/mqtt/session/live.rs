@@ -55,8 +55,7 @@ pub(super) struct Live<M> {
     pub(super) subscriptions: Subscriptions,
     /// The SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; at most [`REQUESTS_MAX`].
     pub(super) pending: LazyDeque<Pending>,
-    /// A packet that waits for the responses to earlier ones: see [`super::order`]. Nothing is read
-    /// meanwhile.
+    /// A packet that waits for the responses to earlier ones: see [`super::order`]. `may_read` is false meanwhile.
     pub(super) deferred: Option<Box<Deferred>>,
     /// See [`super::Session::stop_deferring`].
     pub(super) has_stopped_deferring: bool,
@@ -70,8 +69,8 @@ pub(super) struct Live<M> {
     pub(super) is_link_lost: bool,
     /// Whether the SUBACK of a best-effort subscription waits for [`Action::ConfirmFilters`].
     pub(super) confirms_filters: bool,
-    /// Whether the leader has confirmed the filter of the first best-effort subscription; `None` before there
-    /// is one.
+    /// `Some(false)` while the first best-effort subscription waits for `Action::ConfirmFilters`; `None` before there
+    /// is such a subscription.
     pub(super) is_first_confirmed: Option<bool>,
     pub(super) aliases: Option<Box<Aliases>>,
     /// The most topic aliases that the edge may assign.
@@ -85,8 +84,8 @@ pub(super) struct Live<M> {
 #[derive(Debug)]
 pub(super) struct AwaitedReceipts {
     pub(super) request: RequestNo,
-    /// The earliest dropped push. Only later pushes wait for the commit, so that drops of urgent pushes cannot starve
-    /// earlier ordinary ones.
+    /// The earliest dropped push, or the highest possible id if none was dropped. Only later pushes wait for the
+    /// commit, so that drops of urgent pushes cannot starve earlier ordinary ones.
     pub(super) first: PushId,
     /// Whether the next pull waits too, because it would return pushes whose receipts are not committed yet.
     pub(super) delays_pull: bool,
@@ -231,7 +230,7 @@ impl<M: MessageHandle> Live<M> {
             None => {}
         }
         if disconnect.reason == Reason::SUCCESS {
-            // A normal disconnection discards the will ([MQTT-3.14.4-3]). Any other reason code publishes it.
+            // Only a normal disconnection discards the will ([MQTT-3.14.4-3]).
             self.will = WillFate::Discard;
         }
         CloseCause::Disconnected
@@ -242,7 +241,7 @@ impl<M: MessageHandle> Live<M> {
         self.leave_copies();
         let recorded = self.is_persistent();
         for entry in self.deliveries.window.iter() {
-            // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.
+            // If the session ends, a share's QoS 2 push must not go to another member ([MQTT-4.8.2-5]).
             let is_exclusive = !recorded && entry.share.is_some() && entry.qos == Qos::ExactlyOnce;
             let is_settled = match entry.phase {
                 Phase::Sent => is_exclusive || entry.withdrawn_at_s.is_some(),
@@ -305,7 +304,8 @@ impl<M: MessageHandle> Live<M> {
         Close { cause, bound: true, session_expiry_s: self.session_expiry_s, will, unacknowledged }
     }
 
-    /// Returns the unacknowledged QoS 1 deliveries that this connection or an earlier one wrote ([MQTT-4.4.0-1]).
+    /// Returns the unacknowledged QoS 1 deliveries that this connection or an earlier one may have written, except the
+    /// withdrawn ones ([MQTT-4.4.0-1]).
     fn unacknowledged(&self) -> Vec<Unacknowledged> {
         let Some(no) = self.no else { return Vec::new() };
         let written = self.deliveries.window.iter().filter(|entry| {
@@ -322,7 +322,7 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Emits a receipt, unless `push` is the id of a retained message.
+/// Emits a receipt, unless `push` is the id of a retained message or of a message without status.
 pub(super) fn push_receipt<M>(
     push: PushId,
     share: Option<TerminalNo>,

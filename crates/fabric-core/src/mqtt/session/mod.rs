@@ -123,7 +123,7 @@ pub enum OfferResult<'a, M> {
     /// The message is dropped, and the caller should count that. Either the connection is full, or the
     /// message is forbidden, too large or expired.
     Dropped,
-    /// No subscription wants the message, because of No Local or because the subscription was just removed.
+    /// The session is not live, or no subscription wants the message, for example because of No Local.
     NotWanted,
     /// The message has to wait: pass it to [`Session::queue_untracked`].
     Later,
@@ -276,7 +276,7 @@ impl<M: MessageHandle> Session<M> {
         self.live()?.receive_maximum
     }
 
-    /// Returns the last ordinary push that was queued.
+    /// Returns the last ordinary push that was queued, or 0 if there was none since CONNACK or the last rewind.
     pub fn after(&self) -> PushId {
         self.live().map_or(PushId(0), |live| live.deliveries.after.ordinary)
     }
@@ -315,7 +315,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Handles a packet from the terminal. Call it only while [`Session::may_read`], or the connection may be closed.
+    /// Handles a packet from the terminal. While [`Session::may_read`] is false, only a live session may be given
+    /// packets, and only PINGREQ, PUBACK, PUBREC or PUBCOMP.
     pub fn handle_packet(&mut self, at: Moment, packet: Packet, out: &mut Vec<Action<M>>) {
         let result = match &mut self.stage {
             Stage::AwaitConnect { random, .. } => match packet {
@@ -523,7 +524,8 @@ impl Context {
         self.grant.as_ref().and_then(|grant| grant.expires_at_ms).is_some_and(|expires| expires <= now_ms)
     }
 
-    /// Returns the Reason String if it is wanted and fits beside `len` bytes ([MQTT-3.1.2-29], [MQTT-3.14.2-3]).
+    /// Returns `text` as the Reason String, if the terminal wants one and a packet of `len` other bytes has room for it
+    /// ([MQTT-3.1.2-29], [MQTT-3.14.2-3]).
     fn reason_string(&self, text: Option<&str>, len: usize, packet_len_max: u32) -> Option<String> {
         let fits = |text: &&str| len + 3 + text.len() <= packet_len_max as usize;
         text.filter(|_| self.problem_information && self.version.is_v5()).filter(fits).map(str::to_owned)
