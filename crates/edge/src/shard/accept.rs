@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{inbox::InboxServer, listener::Bound, shared::EdgeShared};
 
-/// The limit on connections accepted per turn, and on those that wait for the shard after their handshakes.
+/// The limit on connections taken per turn from the plain listener, and on the queue of finished handshakes.
 const TOGETHER_MAX: usize = 64;
 /// The pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

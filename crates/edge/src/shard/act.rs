@@ -36,8 +36,8 @@ impl<T: Transport> Shard<T> {
         result
     }
 
-    /// Passes a QoS 0 PUBLISH to its session. If the only action is `Relay`, this skips `perform`: the
-    /// publisher's connection has no new output to write, and needs no new timer.
+    /// Passes a QoS 0 PUBLISH to its session. If the only action is `Relay` and tracing is off, this skips `perform`:
+    /// the publisher's connection has no new output to write, and needs no new timer.
     #[inline]
     pub(super) fn handle_qos_0_publish(&mut self, slot: u32, publish: Packet) {
         let at = self.moment(slot);

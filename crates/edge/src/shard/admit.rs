@@ -16,10 +16,10 @@ use crate::{
     messages::{Decided, Job, Purpose, ToHub},
 };
 
-/// The limit on concurrent attribute lookups after a change of the ACL rules.
+/// The limit on a shard's concurrent login jobs that recompute a connection's permissions.
 const ACL_LOOKUPS_MAX: usize = 128;
 
-/// The connections to which changed ACL rules have not been applied yet.
+/// The connections whose permissions must be recomputed, because their ACL rules or attributes may have changed.
 #[derive(Debug, Default)]
 pub(super) struct PendingAclUpdates {
     slots: BTreeSet<u32>,
@@ -106,8 +106,8 @@ impl<T: Transport> Shard<T> {
         mut own: Result<Grant, AuthRefusal>,
     ) {
         let has_policy = self.shared.logins.has_policy();
-        // Read `has_policy` first: once the edge has the login policy, it also has the cluster's TLS rules. A
-        // terminal whose handshake used other rules is refused, and reconnects under the current ones.
+        // `has_policy` must be read before this check: an edge that has the login policy also has the cluster's TLS
+        // rules. A terminal whose handshake used other rules is refused, and reconnects under the current ones.
         if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
         }
@@ -208,7 +208,7 @@ impl<T: Transport> Shard<T> {
 
     fn renewed(&mut self, slot: u32, result: Result<Grant, AuthRefusal>) {
         self.with_session(slot, |session, at, out| session.handle_reauthenticated(at, result, out));
-        // If the credential belonged to another terminal, the session has closed.
+        // The session may have closed, for example because the credential belongs to another terminal.
         let live = self.connections.get(slot as usize).filter(|connection| connection.session.is_live());
         let Some(issued_at) = live.and_then(|c| c.session.grant()).map(|grant| grant.credential_issued_at)
         else {
@@ -275,7 +275,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Applies changed ACL rules to more connections. Also called on every tick, in case the login worker was full.
+    /// Recomputes the permissions of the connections in `pending_acl`, as far as the login worker has room.
     pub(super) fn apply_pending_acls(&mut self) {
         while self.pending_acl.under_way < ACL_LOOKUPS_MAX
             && let Some(slot) = self.pending_acl.slots.pop_first()

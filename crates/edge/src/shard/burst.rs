@@ -10,14 +10,15 @@ use crate::messages::Untracked;
 /// one read usually makes one burst. That saves memory: the last burst of a batch is written to all
 /// subscribers through one reused buffer, while each earlier burst needs a buffer per subscriber.
 const LEN_MAX: usize = 512;
-/// The maximum total payload size, so that a burst fits into the output of a terminal that keeps up.
+/// The maximum total payload size of several messages, so that a burst fits into the output of a terminal that keeps
+/// up. A larger message forms a burst of its own.
 const BYTES_MAX: usize = TRANSIENT_ROOM;
 
 /// A message without status, on its way to the subscribers of this shard.
 #[derive(Debug)]
 pub(super) struct Transient {
     pub(super) untracked: Untracked,
-    /// The slot of the publisher's connection, if it is on this shard.
+    /// The slot of the publisher's connection, if the message comes directly from a connection of this shard.
     pub(super) publisher: Option<u32>,
 }
 
@@ -44,7 +45,7 @@ pub(super) struct Burst {
 }
 
 impl Burst {
-    /// Returns whether a message may be added without delivering the earlier ones first.
+    /// Returns whether `message` may join the messages in this burst. It is `false` for an empty burst.
     #[inline]
     pub(super) fn takes(&self, message: &Transient) -> bool {
         self.messages.len() < LEN_MAX

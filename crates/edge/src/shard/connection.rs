@@ -39,15 +39,15 @@ pub(crate) struct Connection<T> {
     /// Whether a tick found the connection waiting for the leader, and there has been no regular read since. A pause
     /// for a rate limit, a large packet or a full output does not set this.
     pub(super) has_stalled_long: bool,
-    /// Set once the connection is about to be closed: how many more reads it gets. Those reads ignore the
-    /// rate limit and a full output. See [`super::last_packets`].
+    /// Set while the last packets are handled after a takeover, kick or redirect: how many more reads the connection
+    /// gets. The rate limit and a full output are then ignored. See [`super::last_packets`].
     pub(super) last_reads: Option<u8>,
     pub(super) published: Published,
     /// Whether a write has failed. Nothing more is written, and the connection ends once its input has been read.
     pub(super) write_failed: bool,
-    /// Whether a link was lost while the CONNECT waited for its response.
+    /// Whether the CONNECT was waiting for its binding when the edge prepared its resume on a new link.
     pub(super) outlived_link: bool,
-    /// Whether the current leader has assigned the terminal a push of a shared subscription.
+    /// Whether a push of a shared subscription has arrived for the terminal on the current link.
     pub(super) has_had_shared: bool,
     /// Whether there is new output to write. If so, the slot is in [`Shard::dirty`].
     pub(super) dirty: bool,
@@ -66,7 +66,7 @@ pub(super) enum Ready {
 impl<T: Transport> Connection<T> {
     /// Returns whether the socket should be read. It is not read while packets wait for the leader, for the rate limit
     /// or for a full output, so that TCP flow control slows the terminal down. Two kinds of connection are read only to
-    /// detect their end: a closing one, and one that has waited for its CONNACK since a link was lost.
+    /// detect their end: a closing one, and one with `outlived_link` that still waits for its CONNACK.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
@@ -79,8 +79,8 @@ impl<T: Transport> Connection<T> {
             && self.session.may_read()
     }
 
-    /// Returns whether so much output waits that reading pauses. A large payload does not count, so that the
-    /// terminal's pings and acknowledgements are still read while it is written.
+    /// Returns whether so much output waits that reading pauses. Output up to the end of the last large payload does
+    /// not count, so that the terminal's pings and acknowledgements are still read while that payload is written.
     pub(super) fn is_output_full(&self) -> bool {
         self.out.tail_len() >= OUT_PAUSE
     }
@@ -105,7 +105,7 @@ impl<T: Transport> Connection<T> {
         self.meter.as_ref().and_then(|meter| meter.paused_until_ms())
     }
 
-    /// Returns when the connection's timer must fire. The session's deadlines are ignored during a pause in reading,
+    /// Returns the connection's next deadline. The session's deadlines are ignored while `paused_until_ms` is set,
     /// because the terminal is not to blame for that silence.
     pub(super) fn deadline(&self) -> Option<EdgeMs> {
         self.closing_until_ms.or_else(|| self.paused_until_ms()).or_else(|| {

@@ -34,7 +34,8 @@ impl<T: Transport> Shard<T> {
         if !self.linked.shared.has_lease(self.now_ms) {
             self.deliver_series();
             self.discard(&delivery);
-            // Discard all further deliveries of this link. The leader resends them, in order, after Resume.
+            // Discard all further deliveries of this link. The hub starts a new link, and the sessions then pull what
+            // they have missed.
             self.linked.no = LinkNo::default();
             return self.tell_hub(ToHub::LeaseMissed(link));
         }

@@ -21,7 +21,7 @@ pub(super) struct HttpStream<'a> {
 }
 
 impl HttpStream<'_> {
-    /// Repeats an operation while it would block and the socket is ready.
+    /// Runs `operation`, and retries it whenever the socket is ready, until it no longer returns `WouldBlock`.
     fn poll<T>(
         &mut self,
         cx: &mut Context<'_>,

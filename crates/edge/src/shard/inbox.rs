@@ -25,7 +25,7 @@ pub(crate) enum Flow {
 }
 
 impl<T: Transport> Shard<T> {
-    /// Handles batches from the inbox, and then writes each socket once.
+    /// Handles batches from the inbox, and then writes the sockets that have new output.
     pub(crate) fn receive(&mut self, now: Now, batches: impl Iterator<Item = Vec<ToShard>>) -> Flow {
         self.begin(now);
         let mut flow = Flow::Continue;
@@ -320,7 +320,7 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             let Some(grant) = self.connections[slot as usize].session.grant() else { continue };
             let named = terminal.as_ref().is_none_or(|terminal| *terminal == grant.terminal);
-            // Anonymous clients have no credential to revoke.
+            // An issue time of 0 means that the client has no credential to revoke.
             let void = grant.credential_issued_at != 0 && grant.credential_issued_at <= issued_until;
             if grant.app == app && named && void {
                 self.with_session(slot, |session, _, out| {

@@ -16,7 +16,7 @@ pub(crate) struct Index {
     best_effort: u64,
 }
 
-/// The slots of a filter's subscribers. A slot appears twice only while its connection has two pending
+/// The slots of a filter's subscribers. A slot appears more than once only while its connection has several pending
 /// SUBSCRIBE packets with the filter.
 #[derive(Debug, Default)]
 enum Subscribers {

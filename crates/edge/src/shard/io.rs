@@ -30,8 +30,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads and writes the connections in `slots` as far as their sockets are ready. The resulting output is sent in
-    /// one write per terminal, and in one message per shard.
+    /// Reads and writes the connections in `slots` as far as their sockets are ready, all in one batch.
     pub(super) fn serve(&mut self, now: Now, slots: &[u32]) {
         self.begin(now);
         for slot in slots {
@@ -77,7 +76,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads once and handles the complete packets. Returns whether the socket may have more.
+    /// Reads once and handles the complete packets. Returns whether another read is worth trying at once.
     pub(super) fn read_once(&mut self, slot: u32, serial: u64) -> bool {
         let mut shared = std::mem::take(&mut self.read_buffer);
         let now_ms = self.now_ms;

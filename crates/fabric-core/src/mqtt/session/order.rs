@@ -2,10 +2,10 @@
 //!
 //! Publishes and subscription changes reach the leader on separate streams, and some never leave the edge. A packet
 //! that could overtake an earlier one is therefore deferred until the earlier one has its response, and nothing is read
-//! meanwhile. A terminal that waits for its acknowledgements is never delayed.
+//! meanwhile.
 //!
-//! QoS 1 and 2 messages reach subscribers through the log, while QoS 0 messages normally take a faster,
-//! direct route. A QoS 0 message that could overtake a logged one goes through the log too: see
+//! QoS 1 and 2 messages reach subscribers through the log, while QoS 0 messages normally take a faster, direct route.
+//! With `ordered_qos0`, a QoS 0 message that could overtake a logged one goes through the log too: see
 //! [`super::sequence`].
 
 use std::collections::VecDeque;

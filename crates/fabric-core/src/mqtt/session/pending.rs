@@ -15,7 +15,7 @@ use crate::mqtt::{
 /// The most SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader. Reading stops at this bound (I10).
 pub(super) const REQUESTS_MAX: usize = 16;
 
-/// The leader's response: `Ok(None)` if it had nothing to commit.
+/// The leader's response. `Ok(None)` answers `ConfirmFilters`, which commits nothing.
 pub(super) type RequestResult = Result<Option<Changed>, RefuseReason>;
 
 /// A SUBSCRIBE or UNSUBSCRIBE that is acknowledged once the leader has responded.
@@ -119,6 +119,6 @@ pub(super) enum Deferred {
     /// earlier PUBLISH. Such a subscription is replicated even with QoS 0, because only the log can order it
     /// after that PUBLISH.
     Subscribe(Subscribe, Vec<bool>),
-    /// Waits for earlier PUBLISH packets, and for the SUBACKs of best-effort subscriptions.
+    /// Waits for earlier PUBLISH packets, and for each earlier SUBSCRIBE that adds only best-effort subscriptions.
     Unsubscribe(Unsubscribe),
 }

@@ -199,7 +199,7 @@ impl<M: MessageHandle> Live<M> {
                 self.inbound.complete(packet_id);
                 out.push(pubcomp(packet_id, Reason::SUCCESS));
             }
-            // The exchange has ended, and its PUBCOMP was lost with an earlier connection.
+            // No exchange has this id, usually because its PUBCOMP was lost with an earlier connection.
             Seen::Never => out.push(pubcomp(packet_id, Reason::PACKET_ID_NOT_FOUND)),
         }
         Ok(())

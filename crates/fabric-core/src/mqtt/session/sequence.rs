@@ -4,9 +4,9 @@ use cluster_proto::Qos;
 
 use crate::mqtt::packet::Publish;
 
-/// The maximum number of consecutive QoS 0 messages that go through the log only to stay behind an earlier
-/// message. The next QoS 0 message waits until those are committed, and is then relayed directly. Without
-/// this limit, a steady publisher would never leave the slower route.
+/// The maximum number of consecutive QoS 0 messages that go through the log only to stay behind an earlier message. The
+/// next QoS 0 message waits for their responses, after which it can normally be relayed directly. Without this limit, a
+/// steady publisher would never leave the slower route.
 const FOLLOWERS_MAX: u8 = 32;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,8 +26,8 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    /// Returns whether a QoS 0 message goes through the log. A message with the RETAIN flag does even without
-    /// earlier messages, so that the log orders it relative to new subscriptions.
+    /// Decides whether a QoS 0 message goes through the log, and records it if so. A message with the RETAIN flag takes
+    /// the log even if it follows no other, so that the log orders it relative to new subscriptions.
     pub(super) fn takes_log(&mut self, retain: bool) -> bool {
         let takes_log = self.is_supported && (retain || self.is_in_log);
         if takes_log {

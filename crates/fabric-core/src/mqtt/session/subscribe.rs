@@ -1,8 +1,9 @@
 //! Handles SUBSCRIBE and UNSUBSCRIBE.
 //!
-//! A subscription that can put the session into a push's audience is replicated before SUBACK. A QoS 0 subscription
-//! of a non-persistent session is best effort: it exists only on this edge. Its SUBACK waits until the leader has
-//! the filter, because the leader sends an edge only the messages that match one of that edge's filters.
+//! A subscription that can put the session into a push's audience is replicated before SUBACK. Most QoS 0 subscriptions
+//! of non-persistent sessions are best effort: they exist only on this edge. If a leader can confirm filters, their
+//! SUBACK waits for that confirmation, because the leader sends an edge only the messages that match one of that edge's
+//! filters.
 
 use std::collections::BTreeSet;
 
@@ -177,8 +178,9 @@ impl<M: MessageHandle> Live<M> {
         Ok(Ok(ActiveSubscription::new(filter, qos, options, best_effort)))
     }
 
-    /// Returns whether a subscription can be best effort. No Local recognises the terminal's own messages by
-    /// its number. A client without a number gets one only when a subscription is replicated.
+    /// Returns whether a subscription can be best effort. One with No Local cannot if the client has no terminal
+    /// number: No Local recognises the client's own messages by that number, and replicating the subscription assigns
+    /// one.
     fn may_be_best_effort(&self, qos: Qos, options: SubscriptionOptions) -> bool {
         qos == Qos::AtMostOnce && self.session_expiry_s == 0 && !(options.no_local && self.no.is_none())
     }
