@@ -34,9 +34,8 @@ impl MessageHandle for std::sync::Arc<Message> {
 pub struct Moment {
     /// The current time, which never decreases.
     pub ms: EdgeMs,
-    /// How many bytes of deliveries the connection accepts now. The last packet may exceed this. It is 0
-    /// while the output buffer is full or the edge's lease has expired. The session then queues deliveries
-    /// until [`super::Session::handle_writable`] is called.
+    /// How many bytes of deliveries may be written now. The last packet may exceed this. If it is 0, for example
+    /// because the output buffer is full, queued deliveries wait for [`super::Session::handle_writable`].
     pub room: usize,
 }
 
@@ -172,7 +171,7 @@ pub enum Action<M> {
     AwaitReceipts(RequestNo),
     /// Request a page of the pushes that the terminal is owed, then call `handle_owed`.
     Pull {
-        /// The last push of each priority that the session has queued.
+        /// For each priority, the push after which the page starts.
         after: After,
         max: u16,
     },
@@ -182,8 +181,8 @@ pub enum Action<M> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
-    /// `None` if the client id was empty. The terminal then gets the id in its credential, or `assigned_id`
-    /// if it has no credential.
+    /// `None` if the client id was empty. The terminal then gets the id that authentication establishes, or else
+    /// `assigned_id`.
     pub client_id: Option<TerminalId>,
     /// A random id for a client that has none.
     pub assigned_id: TerminalId,
@@ -201,9 +200,9 @@ pub struct Grant {
     pub terminal: TerminalId,
     /// The terminal's number, if authentication has established it.
     pub no: Option<TerminalNo>,
-    /// When the credential was issued, in seconds since the Unix epoch; 0 if the client is anonymous.
+    /// The issue time that revocations are compared with, in seconds since the Unix epoch; 0 for an anonymous client.
     pub credential_issued_at: u64,
-    /// The first four bytes of the public key that signed the credential; `None` if the client presented none.
+    /// The first four bytes of the public key that signed the credential; `None` if the grant is not from a credential.
     pub signed_by: Option<std::num::NonZeroU32>,
     /// When the connection must be closed, for example because its credential expires.
     pub expires_at_ms: Option<EdgeMs>,
@@ -261,7 +260,7 @@ pub struct LoggedIn {
     pub step: u64,
     /// The user name, if the step has authenticated it.
     pub user: Option<Box<str>>,
-    /// The client id and user name from CONNECT, against which a re-authentication is checked.
+    /// The client id (possibly assigned) and user name of CONNECT, against which a re-authentication is checked.
     pub connect_identity: (Box<str>, Option<Box<str>>),
     /// The [`cluster_proto::login::UserRow::serial`], if the terminal logged in as a stored user.
     pub serial: Option<u64>,
@@ -294,7 +293,7 @@ pub struct Delivery<M> {
     pub packet_id: u16,
     pub dup: bool,
     pub expiry_s: Option<u32>,
-    /// The Subscription Identifiers of the matching subscriptions, for MQTT 5.
+    /// The Subscription Identifiers to write; empty before MQTT 5.
     pub subscription_ids: Box<[u32]>,
     /// The RETAIN flag: set for a new subscription's retained message, or preserved by Retain As Published.
     pub retain: bool,
@@ -328,9 +327,8 @@ pub struct Incoming {
     /// The packet id of the terminal's previous QoS 2 message, if that still waits for its PUBREC. If the
     /// leader refuses that message, it must refuse this one too. Set only before MQTT 5.
     pub previous: Option<u16>,
-    /// Whether the leader must refuse the connection's later messages if it refuses this one. Set before
-    /// MQTT 5, where a refusal closes the connection and the terminal resends all its unacknowledged
-    /// messages.
+    /// Whether the leader must refuse the connection's later messages if it refuses this one. Set for QoS 1 and 2
+    /// before MQTT 5, where a refusal closes the connection and the terminal resends all its unacknowledged messages.
     pub refusal_closes: bool,
 }
 
@@ -343,10 +341,10 @@ pub struct RetainedPublish<M> {
     pub expires_at_ms: Option<EdgeMs>,
 }
 
-/// A push to queue, either dispatched to a live terminal or pulled.
+/// A push, retained message or message without status in a connection's delivery queue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queued<M> {
-    /// The id, priority and expiry. For a retained message, the expiry may be [`EdgeMs::NEVER`].
+    /// The id, priority and expiry. The expiry is [`EdgeMs::NEVER`] if there is none.
     pub head: PushHead<EdgeMs>,
     /// The message, or `None` until `handle_payload` supplies it. Later pushes wait meanwhile, to keep their order.
     pub message: Option<M>,
@@ -395,6 +393,6 @@ pub struct Close {
     pub bound: bool,
     pub session_expiry_s: u32,
     pub will: WillFate,
-    /// The unacknowledged QoS 1 deliveries of a persistent session; `None` for other sessions.
+    /// The unacknowledged QoS 1 deliveries; `None` unless the session is persistent and `bound` is set.
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }

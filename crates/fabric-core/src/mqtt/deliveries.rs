@@ -25,8 +25,8 @@
 //! queue takes it only if no earlier urgent push is missing. To reach that point early, pulled pages list
 //! urgent pushes first.
 //!
-//! While a QoS 0 message waits for a SUBACK, for retained messages or for room, later QoS 0 messages queue behind it
-//! and behind pushes.
+//! A QoS 0 message may wait in the queue too, for example for a SUBACK, for retained messages or for room. Later QoS 0
+//! messages of its publisher then queue behind it.
 //!
 //! A fetched [large message](cluster_proto::Message::is_large) is kept only if its push is at the front of
 //! the queue. Otherwise the push is *postponed*: its payload is discarded, and fetched again when the push
@@ -51,7 +51,7 @@ pub(super) enum Feed {
     /// The session neither queues nor pulls pushes. The terminal has no number yet, or the link was lost while the
     /// terminal was not live, or the edge has discarded its pushes because the link is ending.
     Off,
-    /// The terminal is owed more than is queued. A pull follows when the queue has room.
+    /// The terminal may be owed more than is queued. A pull follows when the queue has room.
     Behind,
     Pulling,
     /// Pushes are queued as they are dispatched.
@@ -154,7 +154,7 @@ type Following<M> = VecDeque<(PushId, Waiting<M>)>;
 #[derive(Clone, Debug)]
 pub(super) struct Deliveries<M> {
     pub(super) feed: Feed,
-    /// The last push of each priority that was queued.
+    /// For each priority, the push after which the next pull starts.
     pub(super) after: After,
     /// Whether no urgent push is missing. Urgent pushes are then queued as they are dispatched, regardless of `feed`.
     urgent_live: bool,
@@ -168,9 +168,9 @@ pub(super) struct Deliveries<M> {
     /// The queued pushes whose large messages must be fetched again. Each keeps its message without payload and
     /// properties, so that retained messages can be ordered against it.
     postponed: LazyDeque<(PushId, Message)>,
-    /// The number of the terminal's own queued pushes, bounded by [`QUEUED_PER_TERMINAL_MAX`].
+    /// The number of the terminal's own queued pushes, without resumed ones. It is at most `PUSHES_MAX`.
     pushes: u16,
-    /// The number of queued pushes for shares, bounded by [`SHARED_WINDOW_MAX`].
+    /// The number of queued pushes for shares, without resumed ones. It is at most [`SHARED_WINDOW_MAX`].
     shared: u16,
     /// The number of queued `Origin::Retained` messages, bounded by the size of a page. Retained messages with another
     /// origin are not counted.
@@ -182,9 +182,9 @@ pub(super) struct Deliveries<M> {
     untracked_len: u32,
     /// A lower bound on the `Order::after` of the waiting messages without status.
     untracked_after: PushId,
-    /// Whether a waiting message without status has no `Order`. The next message of its publisher has none
-    /// either, and callers ask [`Self::must_queue`] only about messages that have one. While this is set,
-    /// every message without status is queued, so that none overtakes the waiting one.
+    /// Whether a waiting message without status may lack an `Order`. The next message of its publisher may lack one
+    /// too, and callers ask [`Self::must_queue`] only about messages that have one. While this is set, every message
+    /// without status is queued, so that none overtakes the waiting one.
     has_unordered_untracked: bool,
     /// Whether a queued QoS 2 delivery may still need a packet id.
     pub(super) unbegun: bool,
@@ -343,7 +343,7 @@ impl<M> Deliveries<M> {
         self.resumed.contains(&push) || self.window.has_resumed(push)
     }
 
-    /// Advances `after`: every push of this priority up to `head` has been queued.
+    /// Advances `after` to `head`. No earlier push of its priority may be missing.
     #[inline]
     fn pass(&mut self, head: PushHead<EdgeMs>) {
         if head.is_urgent() {
@@ -366,8 +366,8 @@ impl<M> Deliveries<M> {
         self.enqueue(waiting);
     }
 
-    /// Queues a push for a share of which the terminal is a member. Returns `false` if another member has to get the
-    /// push, for example because the terminal is not live or its queue is full.
+    /// Queues a push for a share of which the terminal is a member. Returns `false` if the push has to be returned to
+    /// the leader, for example because the terminal is not live or its queue is full.
     pub(super) fn push_shared(&mut self, waiting: Waiting<M>) -> bool {
         let push = waiting.queued.head.id();
         let share = waiting.share();
@@ -450,7 +450,8 @@ impl<M> Deliveries<M> {
         self.untracked_len < UNTRACKED_LEN_MAX + if is_retained { RETAINED_BEYOND_MAX } else { 0 }
     }
 
-    /// Queues a message without status behind the pushes that it follows, and behind all such messages.
+    /// Queues a message without status behind the pushes up to `order.after`, and behind all other messages without
+    /// status.
     pub(super) fn put_untracked(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
         self.untracked_after =
             if self.untracked_len > 0 { self.untracked_after.min(order.after) } else { order.after };

@@ -65,7 +65,7 @@ impl ActiveSubscription {
 /// The subscriptions that receive a message without status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Matching {
-    /// All subscriptions that are not shared, for a QoS 0 message.
+    /// All subscriptions that are not shared.
     Any,
     /// Best-effort subscriptions, for a topic push whose audience does not include the terminal.
     BestEffort,
@@ -79,7 +79,7 @@ pub enum Matching {
 /// The parts of a PUBLISH that depend on the matching subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct View {
-    /// The Subscription Identifiers of all matching subscriptions ([MQTT-3.3.4-3]), for MQTT 5 only.
+    /// The Subscription Identifiers ([MQTT-3.3.4-3]), which are written only in MQTT 5.
     pub(super) identifiers: Box<[u32]>,
     /// The RETAIN flag ([MQTT-3.3.1-12], [MQTT-3.3.1-13]).
     pub(super) retain: bool,
@@ -215,8 +215,8 @@ impl Subscriptions {
         self.look_at_each = (kinds.best_effort > 0 && kinds.replicated > 0) || kinds.special > 0;
     }
 
-    /// Returns the QoS of a delivery: the lower of the push's own ([MQTT-3.8.4-8]) and the highest granted to a
-    /// matching subscription ([MQTT-3.3.4-2]). For `marked`, see [`super::Queued::marked`].
+    /// Returns the QoS of a delivery. For a topic push, that is the lower of the push's own ([MQTT-3.8.4-8]) and the
+    /// highest granted to a matching subscription ([MQTT-3.3.4-2]). For `marked`, see [`super::Queued::marked`].
     #[inline]
     pub(super) fn effective_qos(
         &self,
@@ -235,7 +235,7 @@ impl Subscriptions {
             return message.qos;
         }
         let matching = self.plain_matching(message, is_own(message, no));
-        // Even if no subscription matches now, one had QoS 1 or 2 when the push was accepted.
+        // Use at least QoS 1: the terminal is not marked, so a subscription had QoS 1 or 2 when the push was accepted.
         matching.map(|held| held.qos).max().unwrap_or_default().max(Qos::AtLeastOnce)
     }
 
@@ -262,7 +262,8 @@ impl Subscriptions {
         .unwrap_or_default()
     }
 
-    /// Returns the view of a message without status, or `None` if no subscription selected by `matching` wants it.
+    /// Returns the view of a message without status, or `None` if it must not be delivered under `matching`. The caller
+    /// must already have found a matching subscription, because that is not always checked here.
     #[inline]
     pub(super) fn view_of_untracked(
         &self,

@@ -38,8 +38,8 @@ pub(super) struct InFlight {
     pub(super) phase: Phase,
     /// Whether the delivery continues from an earlier connection, which may have written the PUBLISH.
     pub(super) resumed: bool,
-    /// When the leader first asked to withdraw the push, in seconds of the edge's clock. From then on, the
-    /// leader waits for a receipt even if the terminal never acknowledges.
+    /// When the leader first asked to withdraw the push after it was written, in seconds of the edge's clock. From then
+    /// on, the leader waits for a receipt even if the terminal never acknowledges.
     pub(super) withdrawn_at_s: Option<u32>,
     /// Set if the push is split into [`super::copies`]. A QoS 0 copy has an entry too, until it is written.
     pub(super) copy: Option<PushCopy>,
@@ -95,7 +95,8 @@ impl InFlight {
 /// limits, but are written only while fewer than `window` deliveries are written and unfinished.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
-    /// The deliveries, oldest first. Terminals acknowledge in this order ([MQTT-4.6.0-2]), so searches are short.
+    /// The deliveries, oldest first. Acknowledgements mostly come in this order ([MQTT-4.6.0-2]), so searches are
+    /// short.
     entries: VecDeque<InFlight>,
     window: u16,
     /// The limit that replaces `window` for a share's push with QoS 1. It is never smaller than `window`.
@@ -122,7 +123,7 @@ impl Window {
         }
     }
 
-    /// Returns how many more packet ids may be assigned.
+    /// Returns how many more deliveries fit into `window`.
     pub(super) fn room(&self) -> usize {
         usize::from(self.window).saturating_sub(self.entries.len())
     }

@@ -11,9 +11,9 @@ use crate::subscriptions::{Filter, filter};
 /// The inbound exchanges of one connection, which are acknowledged in order of arrival ([MQTT-4.6.0-2],
 /// [MQTT-4.6.0-3]).
 ///
-/// The session stops reading when the number of `entries` reaches the Receive Maximum. The exchanges that
-/// wait for PUBREL are bounded by the number of packet ids. A QoS 0 message that goes through the log has an
-/// entry too, but no packet id or acknowledgement.
+/// `Live::may_read` bounds the number of `entries`, normally by the Receive Maximum. The exchanges that wait for PUBREL
+/// are bounded by the number of packet ids. A QoS 0 message that goes through the log has an entry too, but no packet
+/// id or acknowledgement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inbound {
     /// The packets that wait for their commit or their turn to be acknowledged.
@@ -32,7 +32,7 @@ pub(super) struct Inbound {
 /// The QoS 2 exchanges whose PUBREC was sent.
 #[derive(Clone, Debug, Default)]
 struct Exchanges {
-    /// The packet ids that stay in use until their PUBREL has arrived and is committed ([MQTT-4.3.3-10]).
+    /// The packet ids that stay in use until PUBCOMP is sent ([MQTT-4.3.3-10]).
     taken: BTreeSet<u16>,
     /// The exchanges whose PUBCOMP waits for the commit of their PUBREL.
     completing: Vec<(RequestNo, u16)>,
@@ -44,7 +44,7 @@ struct Entry {
     qos: Qos,
     request: RequestNo,
     answer: Option<Reason>,
-    /// The topic of a message that is being committed; otherwise empty. Most topics fit inline.
+    /// The topic, or empty if the PUBLISH is not forwarded to subscribers. Most topics fit inline.
     topic: SmallVec<u8, 64>,
 }
 
@@ -55,7 +55,7 @@ pub(super) enum Seen {
     Never,
     /// A PUBLISH with the same id and QoS waits for its acknowledgement.
     Waiting,
-    /// A QoS 2 exchange with this id has had its PUBREC, and waits for PUBREL.
+    /// A QoS 2 exchange with this id has had its PUBREC, but not its PUBCOMP.
     Taken,
     /// The packet id is used by an exchange of another QoS.
     InUse,
@@ -98,8 +98,8 @@ impl Inbound {
         self.is_probing
     }
 
-    /// Returns whether a message waits for its commit. Packets that the edge has refused, and reports to `$carillon`
-    /// topics, do not count.
+    /// Returns whether a message waits for its commit or its turn to be acknowledged. Packets that the edge has
+    /// refused, and reports to `$carillon` topics, do not count.
     pub(super) fn has_messages(&self) -> bool {
         self.entries.iter().any(|entry| !entry.topic.is_empty())
     }
@@ -165,7 +165,7 @@ impl Inbound {
         }
     }
 
-    /// Returns the next acknowledgement that is due. A QoS 2 packet id stays in use unless refused ([MQTT-4.3.3-9]).
+    /// Removes the oldest entry if it has its answer. A QoS 2 packet id stays in use unless refused ([MQTT-4.3.3-9]).
     pub(super) fn pop_answered(&mut self) -> Option<Answer> {
         let reason = self.entries.front()?.answer?;
         let Entry { packet_id, qos, .. } = self.entries.pop_front()?;

@@ -34,7 +34,7 @@ impl<T> LazyDeque<T> {
         self.0.as_mut().map(|all| all.iter_mut()).unwrap_or_default()
     }
 
-    /// Removes an item, and frees the memory if it was the last.
+    /// Removes an item, and frees the memory if the queue is then empty.
     #[inline]
     pub(super) fn remove(&mut self, at: usize) -> Option<T> {
         let all = self.0.as_mut()?;

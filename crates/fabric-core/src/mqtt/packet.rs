@@ -1,5 +1,4 @@
-//! The decoded MQTT packets. One set of types serves all protocol versions, and fields that only MQTT 5 has are
-//! optional.
+//! The decoded MQTT packets. One set of types serves all protocol versions.
 
 use bytes::Bytes;
 use cluster_proto::{MessageProperties, Qos, link::SubscriptionOptions};
@@ -32,8 +31,8 @@ impl ProtocolVersion {
 pub enum Packet {
     Connect(Box<Connect>),
     ConnAck(Box<ConnAck>),
-    /// Deliveries of pushes and of other terminals' messages use [`super::Action::Deliver`] instead, so that
-    /// one encoding serves many terminals.
+    /// A PUBLISH. Pushes and published messages go to terminals as [`super::Action::Deliver`] instead, so that one
+    /// encoding serves many terminals.
     Publish(Box<Publish>),
     PubAck(Ack),
     PubRec(Ack),
@@ -143,7 +142,7 @@ pub struct Publish {
     pub properties: MessageProperties,
     pub expiry_s: Option<u32>,
     pub topic_alias: Option<u16>,
-    /// Subscription Identifiers, which only packets to terminals have.
+    /// Subscription Identifiers, which a terminal must not send.
     pub subscription_ids: Vec<u32>,
 }
 
@@ -151,7 +150,7 @@ pub struct Publish {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
     pub packet_id: u16,
-    /// The reason code; always success before MQTT 5.
+    /// The reason code, which is on the wire only in MQTT 5.
     pub reason: Reason,
 }
 
@@ -206,7 +205,7 @@ pub struct Auth {
     pub user_properties: Vec<(String, String)>,
 }
 
-/// The error for bytes that are not MQTT, or for a packet that is invalid in any state of the session.
+/// The error for bytes that are not MQTT, or for a packet that the decoder rejects as invalid or too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Malformed {

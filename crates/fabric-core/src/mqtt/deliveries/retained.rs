@@ -99,8 +99,8 @@ impl<M: MessageHandle> Deliveries<M> {
     /// Returns the topics of the messages that stop early.
     ///
     /// If the live value, or a message before it, waits for a later page, the retained message becomes
-    /// `Origin::Trailing`. Otherwise the queue would be stuck, because the next page is requested only when
-    /// no `Origin::Retained` message is left.
+    /// `Origin::Trailing`, as far as `TRAILING_LEN_MAX` allows. The live messages can then keep waiting, because the
+    /// next page is requested once no `Origin::Retained` message is left.
     fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) -> Vec<String> {
         let mut trailing_len: usize = self.queue.iter().map(Waiting::trailing_len).sum();
         let behind = self.queue.to_mut().split_off(place);
