@@ -38,8 +38,7 @@ pub enum Deliver {
     Shared(SharedDelivery),
     /// Like [`Self::Withdraw`], for a push that a member holds for its share.
     WithdrawShared(SharedInFlight),
-    /// Makes these terminals pull. Sent after a resume that reported them as live, if they have missed more
-    /// pushes than the leader resends by itself.
+    /// Makes these terminals pull. Sent after a resume that reported them as live, if they may lack a push.
     Behind(TerminalSet),
     /// Like [`Self::Push`], with the data for latency metrics and tracing. Needs [`crate::Level::V0_2`].
     Timed(PushDelivery, Timing),
@@ -51,8 +50,8 @@ pub enum Deliver {
         /// The push that the wave belongs to.
         of: PushId,
     },
-    /// The users with these serials were changed or removed. Sent on this stream so that no later push overtakes it.
-    /// Needs [`crate::Level::V0_3`].
+    /// The serial numbers of password users that were changed or removed. Sent on this stream so that no later
+    /// push overtakes it. Needs [`crate::Level::V0_3`].
     UsersVoided(Vec<u64>),
     /// The new attributes of these terminals, which ACL rules may refer to. Needs [`crate::Level::V0_3`].
     Attributes(Vec<(TerminalNo, Attributes)>),
@@ -73,9 +72,8 @@ pub enum Deliver {
     /// The leader also uses this frame to confirm an accepted push that has best-effort subscribers on the
     /// publisher's edge.
     Relayed(Order, Published),
-    /// A session reply that must be ordered among the pushes: a page of retained messages, or a subscription
-    /// change. The page was read, or the change took effect, after the given push and before the next. Needs
-    /// [`crate::Level::V0_3`].
+    /// A session reply that must be ordered among the pushes, such as a page of retained messages. The request
+    /// took effect after the given push and before the next. Needs [`crate::Level::V0_3`].
     Reply(PushId, SessionReply),
     /// An update of [`super::LeaderControl::Logins`], sent here so that no later push overtakes it. Needs
     /// [`crate::Level::V0_3`].
@@ -132,7 +130,7 @@ pub struct Mute {
     pub is_addition: bool,
 }
 
-/// A frame with a single message weighs one more for every this many bytes of the message.
+/// The number of message bytes that add one to the weight of a `Push`, `Timed` or `Transient` frame.
 const LEN_PER_WEIGHT: usize = 32 * 1024;
 
 impl Deliver {
@@ -219,7 +217,7 @@ pub struct SharedDelivery {
     pub granted: Qos,
     /// The expiry, as in [`PushDelivery::expires_at_ms`].
     pub expires_at_ms: LeaderMs,
-    /// Whether another member held the push before.
+    /// Whether the push may have been written to a member before, so that DUP must be set.
     pub dup: bool,
     /// The message, as in [`PushDelivery::message`].
     pub message: Option<Message>,
@@ -254,7 +252,7 @@ pub struct AssignedPush {
     pub granted: Qos,
     /// The time from which the push must not be handed out.
     pub expires_at_ms: LeaderMs,
-    /// Whether another member held the push before.
+    /// Whether the push may have been written to a member before, so that DUP must be set.
     pub dup: bool,
     pub urgent: bool,
     /// The number for [`crate::Outcome::Returned`], in case the edge does not write the push.
@@ -292,7 +290,8 @@ pub struct PushDelivery {
     /// The time from which the push must not be handed out. It is a point in time, not a duration, because a frame may
     /// wait in a socket for as long as a process is paused.
     pub expires_at_ms: LeaderMs,
-    /// The message, unless this edge has received it before or it is large. The edge fetches a message that it lacks.
+    /// The message. It may be left out if this edge has received it before, or if its payload exceeds
+    /// `INLINE_PAYLOAD_LEN_MAX`. The edge fetches a message that it lacks.
     pub message: Option<Message>,
     pub urgent: bool,
 }

@@ -94,7 +94,8 @@ pub enum InboxRefusal {
     Unauthorized,
     /// The terminal's app does not list the origin.
     Origin,
-    /// The terminal's app does not use wakes, so a credential gets no inbox secret.
+    /// The terminal's app does not use wakes, so a credential gets no inbox secret. Also returned if the
+    /// cluster's level is too low for the address's push service.
     NotEnabled,
     /// The terminal or its app has exceeded its rate.
     TooOften {
@@ -105,7 +106,7 @@ pub enum InboxRefusal {
     Level,
     /// A restore or recovery has paused delivery.
     Paused,
-    /// There is no leader, or it is overloaded. A change may still be committed.
+    /// The request cannot be served now, for example because there is no leader. A change may still be committed.
     Unavailable,
 }
 
@@ -121,7 +122,7 @@ pub struct InboxPage {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxPush {
-    /// The push's id, never that of a wave.
+    /// The id by which terminals know the push, as in `PushMetadata::id`.
     pub id: PushId,
     /// The id under which the push is dispatched to this terminal.
     pub wave: PushId,

@@ -37,12 +37,12 @@ impl Receipts {
     }
 }
 
-/// A step of a QoS 2 delivery. It is committed before the next packet is written, so that the exchange can continue on
-/// whichever edge the session resumes.
+/// A step of a QoS 2 delivery. It is committed so that the exchange can continue on whichever edge the session resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExchangeStep {
     pub no: TerminalNo,
-    /// The connection, as in [`super::Bind::bind_no`]. The step is ignored if that connection has lost the session.
+    /// The connection, as in [`super::Bind::bind_no`]. The step does not change a session that this connection
+    /// has lost.
     #[serde(rename = "connection")]
     pub bind_no: u64,
     pub packet_id: u16,
@@ -58,9 +58,9 @@ pub enum Step {
         /// The number to put in the receipt: the terminal's, or its share's.
         target: TerminalNo,
     },
-    /// PUBREC arrived, and the receipt says delivered. PUBREL is written after the commit.
+    /// The exchange is past its PUBLISH, usually because PUBREC arrived. PUBREL is written after the commit.
     Receive,
-    /// PUBCOMP arrived, or PUBREC with an error. The packet id is free.
+    /// The exchange has ended or was abandoned. The packet id is free.
     Complete,
     /// Like [`Self::Begin`], for one *copy* of a push. A terminal may get a push once for each matching
     /// Subscription Identifier. Not used for shares. Needs [`crate::Level::V0_4`].
@@ -140,13 +140,13 @@ pub struct Committed {
     pub seq: u64,
 }
 
-/// A frame from an edge to the leader: something that a terminal published and that must be committed.
+/// A frame from an edge to the leader on the publish stream, usually with a terminal's message to commit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Publish {
     /// The sequence number in [`super::Lane::Publish`].
     pub seq: u64,
-    /// The publishing terminal. The leader names it in events, keeps its messages in order, and refuses those of a
-    /// connection that a takeover has replaced.
+    /// The publishing terminal; in a bundle, each message names its own. The leader names the terminal in
+    /// events, keeps its messages in order, and refuses those of a connection that a takeover has replaced.
     pub terminal: TerminalId,
     pub body: PublishBody,
 }
@@ -176,8 +176,9 @@ pub enum PublishBody {
     AppReceipts(AppReceipts),
     /// An event. Sent only after [`super::LeaderControl::Events`] has selected it.
     Event(Witnessed),
-    /// A PUBLISH with QoS 0 that needs a position in the log, because it is retained or follows a logged message. The
-    /// leader relays it to all edges after the commit. This and the following variants need [`crate::Level::V0_3`].
+    /// A PUBLISH with QoS 0 that needs a position in the log, because it is retained or follows a logged
+    /// message. After the commit, the leader relays it to the edges with subscribers, including the
+    /// publisher's. This and the following variants need [`crate::Level::V0_3`].
     Relay {
         /// The message.
         message: Message,
@@ -194,7 +195,7 @@ pub enum PublishBody {
     /// Records the retained messages that a session has yet to receive when its connection ends. Replaces the previous
     /// record.
     RetainedLeft(RetainedLeft),
-    /// Updates the permission for the connection's will, after AUTH brought a credential with different rights.
+    /// Updates the permission for the connection's will, after AUTH brought a new credential.
     RenewWill(Box<WillRenewal>),
     /// Several messages like [`Self::Push`], of any terminals, under one sequence number. The response is
     /// [`PublishOutcome::Each`].
@@ -351,12 +352,12 @@ pub struct Published {
 
 pub type PublishResult = Result<PublishOutcome, RefuseReason>;
 
-/// The outcome of a committed PUBLISH.
+/// The outcome of a `Publish` that was not refused as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PublishOutcome {
-    /// The message has subscribers.
+    /// The request succeeded, and no other variant applies.
     Accepted,
-    /// The message has no subscribers (MQTT 5: 0x10).
+    /// The message has no subscribers, or application receipts name no known push (MQTT 5: 0x10).
     NoSubscribers,
     /// The results of a [`PublishBody::Bundle`].
     Each(BundleResults),
@@ -365,7 +366,7 @@ pub enum PublishOutcome {
     Delay {
         /// A bit for each message whose connection must wait. A message outside a bundle has the lowest bit.
         messages: u64,
-        /// How long it must wait.
+        /// How long those connections must wait.
         ms: u16,
     },
 }
@@ -434,7 +435,8 @@ pub struct Payload {
 /// A QoS 0 message on its way between edges. The leader relays it without decoding `body`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transient {
-    /// The edge that the message came from. It is never sent back there.
+    /// The publisher's edge, which has already served its own unshared subscriptions. For a message that went
+    /// through the log, this is the leader's node instead.
     pub origin: NodeId,
     pub app: AppId,
     /// The topic, by which the leader routes the message.

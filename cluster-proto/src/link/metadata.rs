@@ -20,7 +20,8 @@ pub enum Lookup {
     /// Compares what terminals report with their profiles, and commits what differs. An edge has one such request
     /// outstanding at a time, with at most [`LOOKUP_IDS_MAX`] reports.
     Profiles(crate::AppId, Vec<(TerminalNo, crate::profile::ProfileChange)>),
-    /// The tags of each terminal that the template of a push or wave uses. Needs [`crate::Level::V0_4`].
+    /// For each pair, asks for those of the terminal's tags that the push's template uses. The id may be that
+    /// of a wave. Needs [`crate::Level::V0_4`].
     Values(Vec<(TerminalNo, PushId)>),
 }
 
@@ -33,14 +34,14 @@ pub enum LookupReply {
     Shown(Vec<Vec<Recall>>),
     /// The outcome of all reports of the request.
     Profiles {
-        /// If `false`, they may or may not be committed.
+        /// If `false`, the reports may or may not be committed.
         are_stored: bool,
     },
     /// The next recalls.
     Recalls {
         /// The position for the next request.
         upto: u64,
-        /// Each recall with this edge's terminals to which the push had been released.
+        /// Each recall, with the terminals of this edge that it concerns.
         recalls: Vec<(Recall, TerminalSet)>,
     },
     /// The keys and values for each item of the request, in the same order.
@@ -50,7 +51,8 @@ pub enum LookupReply {
 /// What a terminal may learn about a push besides its message. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushMetadata {
-    /// The push's id, never that of a wave.
+    /// The id by which terminals know the push. This is the push's own id, except that a push with a collapse
+    /// key uses its wave's id if it was released later than it was accepted.
     pub id: PushId,
     /// When the push was released.
     pub time_ms: u64,
@@ -77,7 +79,7 @@ impl PushMetadata {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recall {
-    /// The push's id, which terminals see.
+    /// The id by which terminals know the push, as in `PushMetadata::id`.
     pub id: PushId,
     /// The id under which sessions may have queued the push: that of its wave, if it has waves.
     pub wave: PushId,

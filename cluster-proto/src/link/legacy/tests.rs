@@ -25,6 +25,7 @@ fn variant(value: &impl Serialize) -> u8 {
     encode_value(value).unwrap()[0]
 }
 
+/// Checks that each frame is translated as its row says, and into a variant that the older version knows.
 /// `released` has the number of variants that the enum had in 0.1.0, 0.2.0 and 0.3.0.
 fn check<T: ForLevel + Clone + Debug + PartialEq>(released: [u8; 3], variant: fn(&T) -> u8, rows: &[Row<T>]) {
     for row in rows {
