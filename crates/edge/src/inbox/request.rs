@@ -1,7 +1,7 @@
 //! Parses inbox requests. Errors never quote the request, which may hold a token or an endpoint URL.
 
 use cluster_proto::{
-    Level, PushId,
+    Feature, PushId,
     link::{After, INBOX_IDS_MAX, InboxCall, InboxRefusal},
     profile::ProfileChange,
     wake::{Address, Click, InboxReport},
@@ -129,7 +129,7 @@ pub(super) fn to_level_8(call: InboxCall) -> Result<InboxCall, Failure> {
             report.opened.extend(clicks.iter().map(|click| click.push));
             InboxCall::Report(report)
         }
-        InboxCall::SetAddress(Address { target, .. }, _) if target.service().since() > Level::V0_3 => {
+        InboxCall::SetAddress(Address { target, .. }, _) if target.service().since().has(Feature::NativeWakes) => {
             return Err(InboxRefusal::NotEnabled.into());
         }
         InboxCall::SetAddress(Address { target, key }, secret_hash) => {

@@ -1,6 +1,6 @@
 //! Raises the cluster's level, and builds the indexes that the new level needs.
 
-use cluster_proto::{Level, settings::ClusterSettings};
+use cluster_proto::{Feature, Level, settings::ClusterSettings};
 
 use crate::{
     Applied, cluster,
@@ -17,16 +17,23 @@ pub(crate) fn raise(
 ) -> Result<Applied, StoreError> {
     let before = txn.level();
     let answer = cluster::raise(txn, level, settings)?;
-    if before < Level::V0_3 && level >= Level::V0_3 {
+    let gains = |feature| level.has(feature) && !before.has(feature);
+    if gains(Feature::UserIndex) {
         opt_out::index_spellings(txn)?;
         users::begin(txn)?;
+    }
+    if gains(Feature::ReleaseControl) {
         scheduled::begin_index(txn);
     }
-    if before < Level::V0_4 && level >= Level::V0_4 {
+    if gains(Feature::DeferredWork) {
         txn.budget = Budget::of(txn.agreed.step_rows);
+    }
+    if gains(Feature::IndexByApp) {
         spans::begin(txn);
         index_by_app::begin(txn)?;
         timers::begin_index(txn)?;
+    }
+    if gains(Feature::DeviceImport) {
         wake_address::index::begin(txn)?;
     }
     Ok(answer)
