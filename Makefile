@@ -233,7 +233,7 @@ links:
 	@scripts/check-conformance.sh
 	@scripts/simulate-bugs.sh --check
 
-check-guide: ## the commands of docs/start/quickstart.md, as printed, against a fresh `carillon dev`
+check-guide: ## the commands of the quickstart and of every "Try it" section, as printed, against a fresh `carillon dev`
 	@$(SETUP)
 	@$(DEBUG)
 	@scripts/check-guide.sh

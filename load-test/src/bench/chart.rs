@@ -10,12 +10,12 @@ use crate::report::text::escape;
 const PEERS: [Subject; 3] = [Subject::Mosquitto, Subject::Flashmq, Subject::Rumqttd];
 /// Horizontal positions in pixels: the ratio 1, and the right border.
 const EVEN_X: f64 = 620.0;
-const WIDTH: f64 = 900.0;
+const WIDTH: f64 = 960.0;
 /// The scale is logarithmic, so that twice as good and half as good are equally long.
 const PIXELS_PER_DOUBLING: f64 = 60.0;
 /// A longer bar is cut, to leave room for its label.
 const BAR_LEN_MAX: f64 = 160.0;
-const HEAD_HEIGHT: usize = 52;
+const HEAD_HEIGHT: usize = 36;
 const ROW_HEIGHT: usize = 36;
 
 pub(super) fn svg(all: &[RowResults]) -> String {
@@ -28,20 +28,21 @@ pub(super) fn svg(all: &[RowResults]) -> String {
             else {
                 continue;
             };
+            let (times, verdict, colour) =
+                if ratio < 1.0 { (ratio.recip(), "worse", "#c2410c") } else { (ratio, "better", "#0b5fc1") };
             let len = (ratio.log2() * PIXELS_PER_DOUBLING).clamp(-BAR_LEN_MAX, BAR_LEN_MAX);
             let _ = writeln!(
                 bars,
                 "<g transform=\"translate(0,{y})\"><text x=\"12\" y=\"14\">{}</text>\
                  <text x=\"12\" y=\"29\" fill=\"#59636e\">{}</text>\
-                 <rect x=\"{:.0}\" y=\"8\" width=\"{:.0}\" height=\"18\" fill=\"{}\"/>\
-                 <text x=\"{:.0}\" y=\"22\">{} {best}</text></g>",
+                 <rect x=\"{:.0}\" y=\"8\" width=\"{:.0}\" height=\"18\" fill=\"{colour}\"/>\
+                 <text x=\"{:.0}\" y=\"22\">{} {verdict} than {best}</text></g>",
                 escape(&results.row.about.replace('`', "")),
                 escape(measure.figure),
                 EVEN_X + len.min(0.0),
                 len.abs(),
-                if ratio < 1.0 { "#c2410c" } else { "#0b5fc1" },
                 EVEN_X + len.max(0.0) + 6.0,
-                rounded_ratio(ratio),
+                rounded_ratio(times),
             );
             y += ROW_HEIGHT;
         }
@@ -51,7 +52,6 @@ pub(super) fn svg(all: &[RowResults]) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" font-family=\"sans-serif\" font-size=\"13\">\n\
          <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"#fff\"/>\n\
          <text x=\"12\" y=\"22\" font-weight=\"bold\">Carillon against the best of mosquitto, FlashMQ and rumqttd</text>\n\
-         <text x=\"{EVEN_X}\" y=\"42\" text-anchor=\"middle\">← Carillon is worse | Carillon is better →</text>\n\
          {bars}<path d=\"M{EVEN_X},{HEAD_HEIGHT}V{y}\" stroke=\"#59636e\"/>\n</svg>\n"
     )
 }
@@ -77,9 +77,9 @@ mod tests {
         assert_eq!(chart.matches("<g ").count(), 2, "{chart}");
         for wanted in [
             "x=\"620\" y=\"8\" width=\"60\"",
-            ">2× rumqttd<",
+            ">2× better than rumqttd<",
             "x=\"560\" y=\"8\" width=\"60\"",
-            ">0.5× FlashMQ<",
+            ">2× worse than FlashMQ<",
         ] {
             assert!(chart.contains(wanted), "{wanted} in {chart}");
         }

@@ -75,10 +75,12 @@ pub(super) async fn run(args: &DrainArgs) -> Result<Outcome> {
     let work = async { tokio::try_join!(pushing, drain(&api, &drained, &source)) };
     let result = run.hold_during(true, work).await;
     // A drain outlives this process, so end it even after an error.
+    let mut undrained = Ok(());
     for node in &drained {
-        api.undrain(node.id).await?;
+        undrained = undrained.and(api.undrain(node.id).await.map(drop));
     }
     let (((), moved_s), mut tally) = result?;
+    undrained?;
     let sent = source.borrow().sent();
     tally.add_step(&run.step(Step::Drain { sent, patience_s: PATIENCE_S }).await?);
     // A drain is meant to end these connections, so they must not cause a warning.
