@@ -162,19 +162,9 @@ fn page(status: StatusCode, text: String) -> Response<Full<Bytes>> {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
     use crate::Condition;
-
-    async fn get(address: std::net::SocketAddr, path: &str) -> String {
-        let mut stream = TcpStream::connect(address).await.expect("connect");
-        let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("write");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("read");
-        answer
-    }
 
     #[tokio::test]
     async fn readiness_names_the_reason_and_follows_the_node() {
@@ -186,28 +176,26 @@ mod tests {
             listener,
             Pages { health: health.clone(), metrics, access: Access::default() },
         ));
+        let get = async |path: &str| {
+            let request = harness::http::Request::new(&format!("GET {path}"));
+            let response = request.send(address, None).await.expect("a response");
+            (response.status(), response.text())
+        };
 
-        assert!(get(address, "/livez").await.starts_with("HTTP/1.1 200"));
-        assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 503"));
+        assert_eq!(get("/livez").await.0, 200);
+        assert_eq!(get("/readyz").await.0, 503);
         health.met(Condition::Serving);
         health.met(Condition::Leader);
-        assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 200"));
+        assert_eq!(get("/readyz").await.0, 200);
         health.unmet(Condition::Leader, "no leader for 3s");
-        let answer = get(address, "/readyz").await;
-        assert!(
-            answer.starts_with("HTTP/1.1 503") && answer.contains("leader: no leader for 3s"),
-            "{answer}"
-        );
+        let (status, text) = get("/readyz").await;
+        assert!(status == 503 && text.contains("leader: no leader for 3s"), "{status} {text}");
         health.met_but(Condition::Leader, "look at it");
-        let answer = get(address, "/readyz").await;
-        assert!(
-            answer.starts_with("HTTP/1.1 200") && answer.ends_with("ready\nleader: look at it\n"),
-            "{answer}"
-        );
+        assert_eq!(get("/readyz").await, (200, "ready\nleader: look at it\n".to_owned()));
         health.met(Condition::Leader);
-        assert!(get(address, "/readyz").await.ends_with("\r\n\r\nready\n"));
-        assert!(get(address, "/metrics").await.starts_with("HTTP/1.1 200"));
-        assert!(get(address, "/").await.starts_with("HTTP/1.1 404"));
+        assert_eq!(get("/readyz").await.1, "ready\n");
+        assert_eq!(get("/metrics").await.0, 200);
+        assert_eq!(get("/").await.0, 404);
         server.abort();
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     io::Read as _,
     net::{TcpListener, TcpStream},
-    process::{Command, Output, Stdio},
+    process::{Output, Stdio},
     thread,
     time::UNIX_EPOCH,
 };
@@ -30,8 +30,8 @@ fn listed(site: &Site, name: &str) -> Value {
 /// Calls the edge from 127.0.0.7, which no node has.
 fn curl(site: &Site, token: &str, path: &str, more: &[&str]) -> Value {
     let port = site.api(EDGE).port();
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--noproxy", "*", "--interface", "127.0.0.7", "--oauth2-bearer", token]).args(more);
+    let mut curl = harness::http::curl();
+    curl.args(["--interface", "127.0.0.7", "--oauth2-bearer", token]).args(more);
     curl.args(["--cacert", "certs/ca.pem", "--resolve", &format!("carillon:{port}:127.0.0.1")]);
     let output =
         curl.arg(format!("https://carillon:{port}/v1/{path}")).current_dir(&site.dir).output().unwrap();

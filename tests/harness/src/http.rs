@@ -1,6 +1,6 @@
 //! An HTTP/1.1 client with a deadline on every wait, and the messages that it shares with the mock server.
 
-use std::{fmt, net::SocketAddr, sync::Arc, thread, time::Duration};
+use std::{fmt, net::SocketAddr, process::Command, sync::Arc, thread, time::Duration};
 
 use anyhow::{Context as _, Result};
 use http_body_util::{BodyExt as _, Full};
@@ -171,6 +171,13 @@ impl Chunks {
         let Some(frame) = in_time(self.0.frame()).await? else { return Ok(None) };
         Ok(Some(serde_json::from_slice(frame?.data_ref().context("trailers instead of data")?)?))
     }
+}
+
+/// Returns curl with a deadline and without a proxy, for tests that need an outside client or one of its options.
+pub fn curl() -> Command {
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--noproxy", "*", "--max-time", &LIMIT.as_secs().to_string()]);
+    curl
 }
 
 async fn in_time<T>(step: impl Future<Output = T>) -> Result<T> {

@@ -1,8 +1,8 @@
 //! `/metrics` over TLS and with a token.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use harness::{eventually, site::Site};
+use harness::{eventually, http::Request, site::Site};
 
 const OLD: &str = "an-old-token-of-some-length";
 const NEW: &str = "a-new-token-of-some-length";
@@ -13,7 +13,7 @@ fn metrics_need_tls_and_a_token_which_sighup_renews_and_probes_need_neither() {
     let (cert, key, token) =
         (files.path().join("cert"), files.path().join("key"), files.path().join("token"));
     let issue = || {
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+        let made = rcgen::generate_simple_self_signed(["carillon".to_owned()]).expect("a certificate");
         fs::write(&cert, made.cert.pem()).and_then(|()| fs::write(&key, made.signing_key.serialize_pem()))
     };
     issue().and_then(|()| fs::write(&token, OLD)).expect("write");
@@ -22,11 +22,10 @@ fn metrics_need_tls_and_a_token_which_sighup_renews_and_probes_need_neither() {
     [1, 2].into_iter().for_each(|id| site.configure(id, "http", &http));
     site.begin();
     let get = |scheme: &str, path: &str, token: &str| {
-        let mut curl = Command::new("curl");
-        curl.args(["-s", "-w", "%{http_code}", "--oauth2-bearer", token, "--cacert"]).arg(&cert);
-        let output = curl.arg(format!("{scheme}://{}{path}", site.http(1))).output().expect("curl");
-        let mut body = String::from_utf8(output.stdout).expect("text");
-        (body.split_off(body.len() - 3).parse::<u16>().expect("a status"), body)
+        let ca = (scheme == "https").then(|| fs::read(&cert).expect("read"));
+        let request = Request::new(&format!("GET {path}")).with_token(token);
+        let response = request.send_blocking(site.http(1), ca.as_deref());
+        response.map_or((0, String::new()), |response| (response.status(), response.text()))
     };
 
     assert!(get("https", "/metrics", OLD).1.contains("process_cpu_seconds_total "));

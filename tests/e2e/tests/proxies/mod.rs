@@ -6,7 +6,7 @@ mod terminals;
 
 use std::{net::SocketAddr, process::Command};
 
-use harness::{cluster::Ports, site::Site};
+use harness::{cluster::Ports, http::curl, site::Site};
 
 const CONTROL: u64 = 1;
 const EDGE: u64 = 2;
@@ -22,13 +22,6 @@ fn start(configure: impl Fn(&Site, u64)) -> Site {
 
 fn free_address() -> SocketAddr {
     ([127, 0, 0, 1], Ports::allocate().unwrap().http).into()
-}
-
-/// Returns curl with the arguments that every test needs.
-fn curl() -> Command {
-    let mut command = Command::new("curl");
-    command.args(["-sS", "--noproxy", "*", "--max-time", "60"]);
-    command
 }
 
 /// Runs curl, and returns the response with its head.

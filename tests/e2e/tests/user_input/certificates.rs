@@ -9,6 +9,7 @@ use std::{
 
 use harness::{
     eventually,
+    http::Request,
     process::Process,
     site::{Site, assert_refused, printed},
 };
@@ -140,10 +141,8 @@ fn a_call_in_clear_is_told_that_the_port_speaks_tls() {
         carillon(&format!("app list --api {}", site.api(1))).output().unwrap(),
         "this port needs TLS",
     );
-    let curl = Command::new("curl")
-        .args(["-sS", "--noproxy", "*", &format!("http://{}/v1/apps", site.api(1))])
-        .output();
-    assert!(printed(curl.unwrap()).contains("this port needs TLS"));
+    let response = Request::new("GET /v1/apps").send_blocking(site.api(1), None).unwrap();
+    assert!(response.text().contains("this port needs TLS"), "{response:?}");
 }
 
 #[test]

@@ -1,18 +1,17 @@
-//! Tests request bodies and streams over HTTP, with curl.
+//! Tests request bodies and streams over HTTP.
 
 use std::{
     io::{BufRead as _, BufReader},
     process::Stdio,
 };
 
-use harness::site::printed;
+use harness::{http::Request, site::printed};
 
 use super::*;
 
 pub(super) fn curl(path: &str) -> Command {
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--noproxy", "*", "--no-buffer", "--max-time", "60", "--oauth2-bearer", dev().token()]);
-    curl.arg(format!("http://{}/v1/{path}", dev().api(1)));
+    let mut curl = harness::http::curl();
+    curl.args(["-N", "--oauth2-bearer", dev().token(), &format!("http://{}/v1/{path}", dev().api(1))]);
     curl
 }
 
@@ -21,14 +20,8 @@ pub(super) fn answer(curl: &mut Command) -> Value {
 }
 
 fn post(path: &str, body: impl AsRef<[u8]>) -> Value {
-    in_file(body, |file| {
-        answer(curl(path).args([
-            "-H",
-            "content-type: application/json",
-            "--data-binary",
-            &format!("@{file}"),
-        ]))
-    })
+    let request = Request::new(&format!("POST /v1/{path}")).with_header("content-type", "application/json");
+    dev().request(1, request.with_body(body)).json()
 }
 
 fn push(app: &Cli, more: &str) -> String {

@@ -6,9 +6,9 @@
 mod machines;
 mod record;
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, path::PathBuf};
 
-use harness::{cluster::Node, eventually, released};
+use harness::{cluster::Node, eventually, http::curl, released};
 use serde_json::Value;
 use wake_mocks::Kind;
 
@@ -75,16 +75,9 @@ fn assert_inbox_opens(edge: &Node, facts: &Value) {
     for (token, path, expected) in
         [("credential", "inbox/address", "fcm"), ("inbox_secret", "inbox", record::SPANISH_TITLE)]
     {
-        let mut curl = Command::new("curl");
+        let mut curl = curl();
         // The certificate is valid only by the clock of the recording.
-        curl.args([
-            "--silent",
-            "--insecure",
-            "--noproxy",
-            "*",
-            "--oauth2-bearer",
-            facts[token].as_str().unwrap(),
-        ]);
+        curl.args(["--insecure", "--oauth2-bearer", facts[token].as_str().unwrap()]);
         curl.arg(format!("https://{}/{path}", edge.at(edge.ports.ws)));
         eventually(&format!("the {token} opens the inbox"), || {
             String::from_utf8_lossy(&curl.output().unwrap().stdout).contains(expected)

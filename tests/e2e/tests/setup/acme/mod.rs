@@ -12,6 +12,7 @@ use harness::{
     build::Connect,
     client::Client,
     cluster::{Node, READY_LIMIT, wait_until},
+    http::curl,
     websocket::WebSocket,
 };
 use serde_json::{Value, json};
@@ -206,14 +207,8 @@ async fn use_every_listener(node: &Node, pebble: &Pebble) {
     }
 
     json(node, "wake origins https://shop.carillon.test").await;
-    let mut inbox = Command::new("curl");
-    inbox
-        .args(["-fsS", "--noproxy", "*", "--resolve", &format!("{DOMAIN}:{ws}:127.0.0.1"), "--cacert"])
-        .arg(&pebble.root);
-    inbox.args([
-        "-H",
-        &format!("authorization: Bearer {token}"),
-        &format!("https://{DOMAIN}:{ws}/inbox/address"),
-    ]);
+    let mut inbox = Command::from(curl());
+    inbox.args(["--fail", "--resolve", &format!("{DOMAIN}:{ws}:127.0.0.1"), "--cacert"]).arg(&pebble.root);
+    inbox.args(["--oauth2-bearer", token, &format!("https://{DOMAIN}:{ws}/inbox/address")]);
     assert!(serde_json::from_str::<Value>(&printed(inbox).await).unwrap().is_object());
 }
