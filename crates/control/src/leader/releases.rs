@@ -51,7 +51,7 @@ pub(super) fn costly(
 }
 
 fn next_apps(cx: &Context, turns: &mut Turns) -> Vec<Option<AppId>> {
-    // While delivery is paused, a stage would find that no terminal has acknowledged.
+    // Release nothing while delivery is paused, because a stage's check would find that no terminal has acknowledged.
     if cx.is_delivery_paused {
         return Vec::new();
     }

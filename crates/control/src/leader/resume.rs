@@ -35,7 +35,7 @@ use super::{
 };
 use crate::quiet::is_quiet;
 
-/// The most terminals or pushes that one step restores. Filters are restored one frame per step.
+/// The most terminals or pushes that one step restores. A step restores at most one frame of filters.
 pub(super) const STEP_ITEMS: usize = 256;
 /// While any app has quiet hours, a terminal counts as this many items, because its pending pushes may have to be read.
 const ITEMS_WITH_QUIET_HOURS: usize = 8;
@@ -139,8 +139,8 @@ impl Leader {
         let surely_admitted = tables.surely_admitted(&reports);
         let owed = tables.who_is_owed(&nos);
         let incarnation = self.roster.edges.get(edge.node).map(|edge| edge.incarnation).unwrap_or_default();
-        // Find the terminals whose session was last opened at another edge or incarnation. For those that are
-        // already bound, the higher epoch wins instead.
+        // Find the terminals whose session was last opened at another edge or incarnation. They count as taken over,
+        // unless they are bound, in which case the higher epoch wins.
         let elsewhere = tables.connected_elsewhere(&nos, edge.node, incarnation);
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !self.roster.is_bound(*no)).collect();
         let has_quiet_hours = tables.has_quiet_hours();
@@ -266,7 +266,7 @@ impl Leader {
             // Terminals that missed a dispatch stay live at the leader, like those whose queues are full: the edge
             // skips them until they have pulled.
             behind = (&behind & &terminals.bound) | &(&unsent & &terminals.live);
-            // An uncommitted receipt may be of the terminal's previous connection.
+            // An uncommitted receipt may come from the terminal's previous connection.
             roster.note_overlaps(cx.now, node, &(&with_pushes & &terminals.bound));
         }
         let here = roster.by_edge().get(&node).map(|terminals| &terminals.bound);
@@ -334,7 +334,7 @@ fn admit(
             tables.terminal_no(report.app, &report.terminal).filter(|no| roster.is_bound(*no) || counts(*no));
         return Ok(no.map_or_else(|| Who::Unnumbered(report.app, report.terminal.clone()), Who::Numbered));
     };
-    // If the connection that has the session is bound without a number, compare the epochs instead.
+    // A terminal that is also bound without a number does not count as taken over here. The higher epoch wins instead.
     let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
     match tables.apps_and_ids(&[no]).pop().flatten() {
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
@@ -345,7 +345,7 @@ fn admit(
             if is_former { Err(UnbindReason::Kicked) } else { Ok(Who::Numbered(no)) }
         }
         None if no.is_registered() => Err(UnbindReason::Deleted),
-        // Its temporary number now belongs to another client. It gets the right one when it reconnects.
+        // The temporary number has been freed, or belongs to another client, so this client must reconnect.
         _ => Err(UnbindReason::TakenOver),
     }
 }

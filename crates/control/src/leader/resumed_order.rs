@@ -65,9 +65,10 @@ pub(super) fn restore(
     }
 }
 
-/// Finds the first push in `rows` that obeys quiet hours and does not have QoS 1, and removes it and the later ones
-/// that obey quiet hours. Quiet hours must have held that push while a terminal's message overtook it. No edge has had
-/// the removed pushes, so they are pulled later. The pushes up to `handed_upto` were not held.
+/// Removes from `rows` the pushes that no edge has had because quiet hours held them. They are pulled later.
+///
+/// Only pushes after `handed_upto` that obey quiet hours are considered. The first of them that does not have QoS 1
+/// must have been held, because an edge would have settled or recorded it. It and the later ones are removed.
 fn remove_held(cx: &Context, subscriptions: &[Subscription], handed_upto: PushId, rows: &mut Vec<OwedRow>) {
     let mut is_held = false;
     rows.retain(|row| {

@@ -46,7 +46,7 @@ pub(super) struct Terminals {
     overlapping: VecDeque<(u64, TerminalSet)>,
     /// The terminals that disconnected in each of the last ticks, newest first. Kept only in a cluster with fallbacks.
     just_left: [TerminalSet; JUST_LEFT_TICKS],
-    /// Whether the connections of this edge have been logged as lost since it last resumed.
+    /// Whether the pushes in flight at this edge have been logged as possibly written since it last resumed.
     is_loss_logged: bool,
 }
 
@@ -92,7 +92,7 @@ impl Roster {
         &self.by_edge
     }
 
-    /// Returns the number of numbered terminals that are bound to an edge.
+    /// Returns how many numbered terminals are bound to an edge.
     pub(super) fn len_at(&self, node: NodeId) -> u64 {
         self.by_edge.get(&node).map_or(0, |terminals| terminals.bound.len())
     }
@@ -215,7 +215,7 @@ impl Roster {
         self.ask_to_unbind(out, app, terminal, binding, reason)
     }
 
-    /// Sends a revocation to every edge, on the deliver and control streams. No `terminal` means the whole app.
+    /// Sends a revocation to the linked edges, on the deliver and control streams. No `terminal` means the whole app.
     pub(super) fn revoke(
         &self,
         cx: &mut Context,
@@ -295,7 +295,7 @@ impl Roster {
         !self.replaced.is_empty() || !self.edges.all_have_reported()
     }
 
-    /// Returns the terminals that were connected under an earlier leader, and may be at an edge that has not resumed.
+    /// Takes the terminals that were connected under an earlier leader, and that no edge has reported to this one.
     pub(super) fn take_unreported(&mut self) -> TerminalSet {
         let edges = self.by_edge.values();
         self.connected
@@ -356,7 +356,8 @@ impl Roster {
         }
     }
 
-    /// Notes that the connections of an edge that is not live are logged as lost. Returns whether that is new.
+    /// Notes that the pushes in flight at an unreachable edge are being logged as possibly written. Returns whether the
+    /// caller must log them, which is the case at most once between two resumes.
     pub(super) fn note_loss_logged(&mut self, node: NodeId) -> bool {
         self.by_edge
             .get_mut(&node)
@@ -373,7 +374,7 @@ impl Roster {
         }
     }
 
-    /// Returns whether a receipt from this edge may be of an earlier connection than the one that is bound.
+    /// Returns whether a receipt from this edge may come from an earlier connection than the one that is bound.
     pub(super) fn may_have_reconnected(&self, now: Now, node: NodeId, no: TerminalNo) -> bool {
         let overlaps = |(until_ms, nos): &(u64, TerminalSet)| now.mono_ms < *until_ms && nos.contains(no);
         self.edge_of(no).is_some_and(|at| at != node)

@@ -65,7 +65,7 @@ impl LinkRelay {
         mut send: impl FnMut(LinkId, Transient, Order),
     ) -> Vec<Event> {
         self.detours.retain(|_, detour| detour.is_under_way());
-        // The tables may wait for a commit, so they are read before the routes are locked.
+        // A read of the tables may wait for a commit, so it is done before the routes are locked.
         let has_shares = self.tables.has_shares();
         let (mut direct, mut events) = (Vec::new(), Vec::new());
         for (mut transient, order) in batch {
@@ -81,7 +81,7 @@ impl LinkRelay {
             }
         }
         let routes = self.routes.0.read();
-        // The messages of a replaced link must not follow those of the new one.
+        // Drop the messages of a closed or replaced link, because they could arrive after those of the edge's new link.
         if routes.links.get(&self.edge) == Some(&self.link) {
             for (transient, order) in direct {
                 let mut targets = routes.targets(&transient);

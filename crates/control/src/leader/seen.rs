@@ -41,7 +41,8 @@ impl Seen {
         if day == self.day {
             return;
         }
-        // Propose the rest of the previous day once. If that fails, these terminals are not recorded for that day.
+        // Propose one last command for the previous day. If it fails or is full, the remaining terminals are not
+        // recorded for that day.
         let terminals = self.take();
         if !terminals.is_empty() {
             let body = CommandBody::RecordSeen { day: self.day, terminals };

@@ -60,8 +60,8 @@ impl Settling {
         self.withdrawn.has_more() || self.replaced.has_more()
     }
 
-    /// Forgets the pushes that apply has settled without a receipt, as when a session ends. Drops the QoS 0 pushes of
-    /// connections that have ended before they got them.
+    /// Forgets the pushes in flight that are no longer pending for any terminal. Apply can settle a push without a
+    /// receipt, as when a session ends. Also drops QoS 0 pushes in flight for the terminals that have disconnected.
     pub(super) fn review_handed(
         &mut self,
         cx: &mut Context,

@@ -50,7 +50,8 @@ impl TakingBack {
             // push.
             for part in cx.tables.taken_back(push).iter().filter(|part| part.wave <= dispatched) {
                 step.settle(cx, flight, part);
-                // When a push expires in a time zone, there is a wave for each language, and each may take a megabyte.
+                // Check after each wave: a push that expires in a time zone has one per language, and each may take a
+                // megabyte.
                 if step.is_full() {
                     break;
                 }
@@ -60,7 +61,7 @@ impl TakingBack {
             }
         }
         if step.is_full() && cx.tables.next_taken_back(self.after).is_none() {
-            // Some terminals may be left over, so the next round begins at once.
+            // No later push is left, but this one may be unfinished, so the next step starts again from the first push.
             self.after = PushId::default();
         }
         step.into_proposal(true)

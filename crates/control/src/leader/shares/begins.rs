@@ -57,7 +57,8 @@ impl Shares {
     }
 
     /// Forgets the proposed `Begin` steps of a batch once its outcome is final. A failed proposal may still be
-    /// committed until a later entry is applied, so after a failure this first waits for an empty command.
+    /// committed until a later entry is applied. So after a failure, this only proposes an empty command, and must be
+    /// called again once that is applied.
     pub(in crate::leader) fn steps_answered(
         &mut self,
         cx: &mut Context,

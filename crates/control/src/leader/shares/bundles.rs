@@ -1,4 +1,4 @@
-//! Collects the pushes that are assigned to members of shares during one event into bundles, one link at a time.
+//! Collects the pushes that are assigned to members of shares during one event into bundles, separately for each link.
 
 use std::collections::BTreeMap;
 

@@ -21,9 +21,7 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// How long an ended connection keeps its pushes, because its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
-/// How long a share's push is kept from all members while an edge may still send a receipt that settles it. Used after
-/// a resume that reports the push without its member, and after the member's connection is closed or superseded. With
-/// `HoldReason::ReceiptFrom`, the time starts only when a receipt reports a QoS 2 push as `Unacknowledged`.
+/// How long a share's push is kept from all members while an edge may still send a receipt that settles it.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// A member whose connection has ended. It keeps its pushes until its last receipts have had time to arrive.
@@ -41,10 +39,10 @@ pub(super) struct Leaving {
 pub(super) enum HoldReason {
     /// The member has reconnected, and the receipts of its last connection may still come.
     Reconnected(Leaving),
-    /// An edge has reported a receipt in its Resume, and this leader never knew the member.
+    /// An edge may still send a receipt that settles the push. After `until_ms`, the push goes back to its share.
     ReportedReceipt { until_ms: u64 },
-    /// A receipt is awaited from `edge`, which has level 9 and so is sure to send one. The wait ends with the
-    /// receipt, or when that edge resumes again or is lost.
+    /// A receipt is awaited from `edge`, without a time limit. The wait ends with the receipt, when a member turns out
+    /// to have the push, or when that edge resumes again or is lost.
     ReceiptFrom {
         edge: NodeId,
         /// Whether the member may have had no persistent session, so that the log may lack a QoS 2 exchange that it
@@ -116,8 +114,8 @@ impl Shares {
         }
     }
 
-    /// Removes a connected member that has unsubscribed from `share`. The pushes that its session has not written go to
-    /// other members.
+    /// Removes a connected member that has unsubscribed from `share`, and asks its edge to give back the unwritten
+    /// pushes.
     fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
         let held = self.turns.leave(share, member);
         if !cx.tables.is_share(share) {
@@ -130,7 +128,7 @@ impl Shares {
         }
     }
 
-    /// Records the disconnected members of a share as the holders of the pushes whose QoS 2 exchanges they have begun.
+    /// Records the members of a share as the holders of the pushes whose QoS 2 exchanges the tables show as begun.
     /// Called when the share gets its first connected member.
     fn claim_begun(&mut self, cx: &Context, handed: &mut InFlightDeliveries, share: TerminalNo) {
         for (member, _) in cx.tables.share_members(share) {
@@ -182,9 +180,9 @@ impl Shares {
         }
     }
 
-    /// Gives the pushes of a member's previous connection back to their shares when the terminal is bound
-    /// again. If `present` (the session continues), the caller must then `claim` the deliveries that it
-    /// resumes. Otherwise the pushes whose QoS 2 exchange had begun are settled.
+    /// Gives the pushes of a member's previous connection back to their shares when a new connection replaces it. If
+    /// `present` (the session continues), the caller must then `claim` the deliveries that it resumes. Otherwise the
+    /// pushes whose QoS 2 exchange had begun are settled.
     pub(in crate::leader) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
         // Until the last receipts arrive, it is unknown whether these QoS 2 pushes were written, so no other member may
         // get them.
@@ -275,7 +273,8 @@ impl Shares {
     ) {
         if reports_writes(cx, roster, node) && !records_exchanges(cx, no) {
             self.member_closing(cx, no);
-            // If the newer connection has ended the session, the tables no longer say which QoS was granted.
+            // Hold every push that was published with QoS 2. If the newer connection has ended the session, the tables
+            // no longer say which QoS was granted.
             let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
             for (push, share) in with_qos_2(cx, self.turns.held(no).collect()) {
                 self.turns.hold_for_share(share, push);
@@ -339,7 +338,7 @@ impl Shares {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
         for (push, share) in unclaimed {
-            // The member is unknown, but no other may get the push until the receipt arrives.
+            // The member that had the push is unknown. No member may be assigned the push until the receipt arrives.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
@@ -360,16 +359,15 @@ impl Shares {
                 }
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
-                // The receipt that is to come names no assignment, because otherwise the edge would not have
-                // reported the push. Clear the assignment, so that the receipt is not ignored as outdated.
+                // The edge has reported the push because of an uncommitted receipt that names no assignment. Clear the
+                // assignment, so that the receipt is not ignored as outdated.
                 self.turns.set_assignment(share, push, None);
             }
         }
         conflicts
     }
 
-    /// Keeps a push from being assigned until the receipt of a member that has since unsubscribed or disconnected is
-    /// committed.
+    /// Keeps a push from being assigned while an edge's receipt for it is awaited.
     fn await_receipt(
         &mut self,
         cx: &Context,
@@ -463,7 +461,8 @@ impl Shares {
             && !records_exchanges(cx, member)
     }
 
-    /// Gives a member's pushes back to their shares at once, without waiting for its receipts.
+    /// Disconnects a member and gives its pushes back to their shares at once, except those whose QoS 2 exchange has
+    /// begun.
     pub(in crate::leader) fn member_gone(&mut self, no: TerminalNo) {
         self.leaving.remove(&no);
         self.turns.release_member(no);
@@ -521,7 +520,7 @@ impl Shares {
                 cx.out.deliver(link, Deliver::Reclaim(held, assignment));
             }
         }
-        // A share may have lost its last member.
+        // Drain the queues that no longer have to wait, such as that of a share that has lost its last member.
         for share in self.queues.shares() {
             self.send_queued(cx, roster, share, PushId(0));
         }
@@ -579,8 +578,8 @@ impl Shares {
         self.settle_as_sent(cx, held);
     }
 
-    /// Keeps the QoS 2 pushes that a member without a persistent session holds from being reassigned, while its edge's
-    /// receipt may arrive. Called when the leader closes the member's connection and forgets its binding.
+    /// Keeps the QoS 2 pushes that a member without a persistent session holds from being reassigned, after the leader
+    /// has closed its connection. Those without a receipt after `REPORTED_RECEIPT_MS` are settled as sent.
     pub(in crate::leader) fn member_closing(&mut self, cx: &Context, member: TerminalNo) {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         for (push, share) in self.unrecorded_qos_2_pushes(cx, member) {
@@ -648,7 +647,7 @@ impl Shares {
         self.drops.extend(receipts(cx, begun, outcome_of_begun(cx)));
     }
 
-    /// Returns the drops that must be proposed before the shares are served again.
+    /// Takes the leader's own receipts, which must be proposed before the shares are served again.
     pub(in crate::leader) fn take_drops(&mut self) -> Option<Vec<Receipt>> {
         (!self.drops.is_empty()).then(|| std::mem::take(&mut self.drops))
     }

@@ -192,8 +192,8 @@ impl Shares {
         may_be_begun: bool,
     ) {
         let push = row.head.id();
-        // The leader misses a committed Begin if the link or the response was lost, or if an earlier leader received
-        // it.
+        // Look for a begun exchange that `turns` lacks. The leader misses a committed `Begin` if the link or the
+        // response was lost, or if an earlier leader received it.
         if (may_be_begun || self.begins.contains_key(&(push, share)))
             && self.turns.holder(share, push).is_none()
             && let Some(member) = self.begun_by(cx, push, share)
@@ -205,7 +205,7 @@ impl Shares {
         self.send_queued(cx, roster, share, push);
         let Some(given) = self.turns.give(share, push) else { return };
         let delivery = delivery(share, row.head, given);
-        // The edge is likely to have the message of a broad push.
+        // Bundle only small pushes. A bundle includes the message, which the edge is likely to have for a broad push.
         if let Some(link) =
             roster.link_supporting(given.member, Feature::ShareCredits).filter(|_| row.is_small)
             && let Some(message) = cx.tables.message_within(push, BUNDLE_BYTES)
@@ -298,7 +298,7 @@ impl Shares {
         AssignedPush::new(delivery, assignment)
     }
 
-    /// Returns the frame that withdraws an expired or recalled push from its holder.
+    /// Returns the frame that withdraws a push from its holder.
     fn withdrawal(&self, held: SharedInFlight) -> Deliver {
         match self.turns.assignment(held.share, held.push) {
             Some(assignment) => Deliver::WithdrawAssigned(held, assignment),
@@ -413,7 +413,8 @@ impl Shares {
             let shares = &item.terminals & self.turns.numbers();
             for share in shares.iter() {
                 self.share_answered(cx, roster, node, share, item);
-                // From an older edge, the receipt may be of a member that had the push before its present holder.
+                // Keep the push in flight if it still has a holder. An older edge's receipt may come from an earlier
+                // holder.
                 if self.turns.holder(share, item.push).is_some() {
                     handed.add_one(item.push, share);
                 }
@@ -467,7 +468,8 @@ impl Shares {
         }
     }
 
-    /// Withdraws `push` from the member that holds it for `share`. Returns `false` if no connected member holds it.
+    /// Withdraws `push` from the member that holds it for `share`, if that member's edge is live. Returns whether a
+    /// bound member holds the push.
     pub(super) fn withdraw(
         &self,
         cx: &mut Context,

@@ -8,7 +8,7 @@ use tables::Queue;
 
 use super::*;
 
-/// Several times the first step of a periodic task.
+/// Several times as many items as the first step of a periodic task handles.
 const MANY: usize = 1_000;
 
 fn overdue(w: &mut World) -> Vec<(&'static str, u128)> {
@@ -52,7 +52,7 @@ fn with_retention_in_tables() -> World {
     w
 }
 
-/// The leader gets no hint of this change.
+/// Changes the retention in the tables, without a hint to the leader.
 fn set_retention(w: &mut World, ms: u64) {
     let set = [("retention".to_owned(), Some(ms.to_string()))].into();
     let change = cluster_proto::settings::SharedChange { set, ..Default::default() };

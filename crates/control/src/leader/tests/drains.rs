@@ -19,7 +19,7 @@ fn world<const N: usize>(terminals: [u64; N]) -> (World, [LinkId; N]) {
     (w, links)
 }
 
-/// Connects terminals on a link. Their ids are made of `of` and `numbers`.
+/// Connects terminals on a link, with the ids `{of}-{number}`.
 fn arrive(w: &mut World, link: LinkId, of: u64, numbers: std::ops::Range<u64>) {
     for number in numbers {
         w.bind_request(link, &format!("{of}-{number}"), 0);

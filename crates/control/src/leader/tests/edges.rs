@@ -228,7 +228,7 @@ fn a_clean_session_needs_a_commit_once_the_leaders_lease_has_ended() {
     w.commits = false;
     w.bind_request(link, "tv-1", 0);
     assert!(w.bound(link).is_some());
-    // No tick comes first, as after a pause of the process.
+    // The lease ends without a tick in between, as after a pause of the process.
     w.now.mono_ms += 400;
     w.bind_request(link, "tv-2", 0);
     assert!(w.bound(link).is_none(), "a successor may have revoked the credential");
