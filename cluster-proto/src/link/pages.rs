@@ -26,14 +26,16 @@ pub struct PageRequest {
 pub struct OwedMany {
     /// The pages, each with an empty `pushes`.
     pages: Vec<Owed>,
-    /// In the order of [`Owed::pushes`], each with the indexes of its pages.
+    /// The pushes of all pages, in the order of [`Owed::pushes`]. Each comes with the indexes of the pages that list
+    /// it.
     pushes: Vec<(OwedPush, Vec<u8>)>,
-    /// Some of the messages. The edge fetches the others, unless it has them.
+    /// The messages of some of the pushes. The edge fetches the others, unless it has them.
     pub messages: Vec<(PushId, Message)>,
 }
 
 impl OwedMany {
-    /// Merges up to [`PAGES_MAX`] pages. `is_dup` decides [`OwedPush::dup`], and is called push by push.
+    /// Merges up to [`PAGES_MAX`] pages. `is_dup` decides [`OwedPush::dup`]. It is called for all terminals of one push
+    /// before those of the next.
     pub fn new(mut pages: Vec<Owed>, mut is_dup: impl FnMut(PushId, TerminalNo) -> bool) -> Self {
         assert!(pages.len() <= PAGES_MAX, "too many pages for one frame");
         let mut all = Vec::with_capacity(pages.iter().map(|page| page.pushes.len()).sum());

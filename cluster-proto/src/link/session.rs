@@ -28,7 +28,8 @@ pub enum SessionRequestBody {
     Subscribe(Subscribe),
     /// Removes replicated subscriptions before UNSUBACK. Numbered in [`super::Lane::Session`].
     Unsubscribe(Unsubscribe),
-    /// Requests the pushes owed to a terminal. The response is [`super::Deliver::Owed`], on the deliver stream.
+    /// Requests the next page of the pushes owed to a terminal. The page comes on the deliver stream, usually as
+    /// [`super::Deliver::Owed`].
     Pull {
         /// The terminal's number.
         no: TerminalNo,
@@ -55,7 +56,8 @@ pub enum SessionRequestBody {
     Pulls(Vec<PageRequest>),
     /// Forwards an HTTP request to a terminal's inbox. It is not resent on a new link. Needs [`crate::Level::V0_3`].
     Inbox(Box<InboxRequest>),
-    /// Requests metadata or recalls. The response is [`super::Deliver::Lookup`]. Needs [`crate::Level::V0_3`].
+    /// One of the requests in `Lookup`, such as for metadata or recalls. The response is [`super::Deliver::Lookup`].
+    /// Needs [`crate::Level::V0_3`].
     Lookup(Lookup),
     /// Asks for [`SessionReplyBody::FiltersConfirmed`]. It is not resent on a new link. Needs [`crate::Level::V0_4`].
     ConfirmFilters,
@@ -86,13 +88,14 @@ pub struct RetainedAsk {
     /// A valid filter that is not shared.
     pub filter: String,
     /// Only messages stored up to this command number are returned, because later ones were delivered live. The number
-    /// comes from [`SessionReplyBody::Changed`], and is `u64::MAX` for a best-effort subscription.
+    /// comes from [`SessionReplyBody::Changed`], or is `u64::MAX` for all messages stored so far.
     pub upto: u64,
     /// The page starts after this topic; `None` for the first page.
     pub after: Option<String>,
 }
 
-/// The retained messages of one subscription that have not been written yet.
+/// A subscription's position in its retained messages: those after it have not been written yet. An entry made by
+/// `exceptions` lists topics instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedRest {
     /// The filter, as it was subscribed.
@@ -192,7 +195,7 @@ pub struct Bind {
     /// The terminal number from the credential; `None` if the client presented no credential, as with a login step
     /// or an anonymous client.
     pub no: Option<TerminalNo>,
-    /// When the credential was issued, in seconds since the Unix epoch; 0 if anonymous.
+    /// The issue time that revocations are compared with, in seconds since the Unix epoch; 0 if anonymous or a bridge.
     pub credential_issued_at: u64,
     /// Whether to discard any existing session ([MQTT-3.1.2-4]).
     pub clean_start: bool,
@@ -206,7 +209,7 @@ pub struct Bind {
     /// The leader waits until the edge's receipts up to this sequence number are applied, so that acknowledged pushes
     /// are not sent again.
     pub after_receipts: u64,
-    /// The will, which is stored with the session until the connection ends normally.
+    /// The will, which is stored with the session until it is published or discarded.
     pub will: Option<Will>,
 }
 
@@ -215,7 +218,7 @@ pub struct Bind {
 pub enum WillFate {
     /// The will is published after its delay ([MQTT-3.1.2-8]).
     Publish,
-    /// The will is discarded, after a normal DISCONNECT ([MQTT-3.14.4-3]).
+    /// The will is discarded, for example after a normal DISCONNECT ([MQTT-3.14.4-3]).
     Discard,
 }
 
@@ -231,9 +234,8 @@ pub struct Unbind {
     /// The session expiry interval in seconds, which an MQTT 5 DISCONNECT may have changed; 0 ends the session at once.
     pub session_expiry_s: u32,
     pub will: WillFate,
-    /// All QoS 1 deliveries that the session has written and that are unacknowledged; they resume with the
-    /// same packet ids. `None` leaves the stored list unchanged. The edge sends `None` if the connection
-    /// never used the session, or if it has already sent the list.
+    /// All QoS 1 deliveries that the session has written and that are unacknowledged. Except for a share's pushes, they
+    /// resume with the same packet ids. `None` leaves the stored list unchanged.
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }
 
@@ -275,7 +277,7 @@ pub struct Subscription {
     pub filter: String,
     /// The granted QoS, which is at most the requested one.
     pub qos: Qos,
-    /// The MQTT 5 options and identifier. MQTT 3.1.1 uses the defaults.
+    /// The MQTT 5 options and identifier. MQTT 3.1.1 uses the defaults, except for bridges.
     pub options: SubscriptionOptions,
 }
 
@@ -313,7 +315,8 @@ pub enum SessionReplyBody {
         no: TerminalNo,
         /// The session that holds the subscriptions.
         session: SessionId,
-        /// The number of the command, counted over the whole log. The change applies to pushes from this command on.
+        /// The number of the command, counted over the whole log, or a later number if the request was a duplicate. The
+        /// change applies to all pushes after this command.
         index: u64,
     },
     /// The reply to [`SessionRequestBody::Retained`].
@@ -346,7 +349,7 @@ pub enum SessionReplyBody {
 pub struct Registered {
     pub app: AppId,
     pub terminal: TerminalId,
-    /// The binding of the connection.
+    /// The epoch of the connection's binding.
     pub epoch: Epoch,
     /// The terminal's number.
     pub no: TerminalNo,
@@ -378,7 +381,7 @@ pub struct Bound {
     /// The granted session expiry interval in seconds, which is at most the requested one.
     pub session_expiry_s: u32,
     pub subscriptions: Vec<Subscription>,
-    /// The unfinished deliveries, in the order in which they were first sent.
+    /// The unfinished deliveries, in the order in which they must be resent.
     pub outbound: Vec<Outbound>,
     /// The packet ids of accepted QoS 2 PUBLISH packets that await their PUBREL.
     pub inbound: Vec<u16>,
@@ -406,9 +409,9 @@ pub enum OutboundStage {
     Sent,
     /// QoS 2, and PUBLISH may have been written. It is resent with DUP.
     Begun,
-    /// QoS 2, and PUBREC arrived. PUBREL is resent.
+    /// QoS 2, and PUBREC arrived or the PUBLISH must not be resent, as after a recall. PUBREL is sent.
     Received,
-    /// Like [`Self::Begun`], after [`super::Step::BeginCopy`]. Needs [`crate::Level::V0_4`].
+    /// Like [`Self::Begun`], for one copy of a push (see [`super::Step::BeginCopy`]). Needs [`crate::Level::V0_4`].
     BegunCopy {
         /// The Subscription Identifier, or 0 for the subscriptions without one.
         identifier: u32,
@@ -436,13 +439,13 @@ pub struct RetainedMessage {
 /// Why the leader refuses a session request or a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RefuseReason {
-    /// The app or terminal does not exist, or the credential is revoked.
+    /// The client is not admitted, or no other reason applies.
     NotAuthorized,
-    /// A limit of the app, terminal or session is reached.
+    /// A limit is reached, or the leader refuses new pushes because its disk is nearly full.
     Quota,
-    /// The binding is not the current one.
+    /// The requesting connection has been replaced, or no longer has its binding or session.
     Stale,
-    /// A temporary failure: there is no leader, the disk is nearly full, or a takeover did not finish.
+    /// A temporary failure, such as a command that could not be committed.
     Unavailable,
     /// The client presented a genuine credential that is revoked. Needs [`crate::Level::V0_3`].
     Revoked,

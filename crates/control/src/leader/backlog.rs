@@ -67,7 +67,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
         // This task's pushes count as collapsing, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
-        // These tasks only refresh the leader's memory.
+        // These tasks review the leader's memory, and have no queue in the tables.
         PeriodicTask::ForgetHanded | PeriodicTask::CountTotals => None,
     }
 }

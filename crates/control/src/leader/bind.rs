@@ -174,12 +174,11 @@ impl Binder<'_> {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
     }
 
-    /// Takes over a previous connection that has no binding here, but no disconnect event in the tables
-    /// either. That happens if its edge has not resumed since a leader change, or its end is not committed
-    /// yet.
+    /// Takes over a previous connection on an edge other than `by`, if it has no binding here and no disconnect event
+    /// in the tables. That happens if its edge has not resumed since a leader change, or its end is not committed yet.
     ///
-    /// Returns the binding whose end the Bind must wait for, if any, so that the old connection's events
-    /// precede the new one's.
+    /// Returns the binding whose end the Bind must wait for, if any, so that the old connection's events precede the
+    /// new one's.
     fn take_over_unreported(&mut self, (app, terminal): &Key, by: NodeId) -> Option<Binding> {
         let open = self.cx.tables.open_connection(*app, terminal).filter(|open| open.edge != by)?;
         let edge = self.roster.edges.get(open.edge).filter(|edge| edge.incarnation == open.incarnation)?;
@@ -312,7 +311,7 @@ impl Binder<'_> {
                     declined::filter_resumed(&self.cx.tables, key.0, no, &mut outbound);
                     quiet_gate::filter_resumed(self.cx, key.0, no, &mut outbound);
                 }
-                // The old session has ended, even if this connection is never bound.
+                // The old session has ended, so release its shares' pushes even if this connection is never bound.
                 if let Some(no) = numbered.filter(|_| !present) {
                     self.shares.member_rebound(self.cx, no, false);
                 }
@@ -446,7 +445,8 @@ impl Binder<'_> {
         // client.
         let no = numbered.filter(|no| opened.session.is_some() || no.is_registered());
         let who = no.map_or_else(|| Who::Unnumbered(app, terminal.clone()), Who::Numbered);
-        // The terminal was registered, or got a temporary number, since it was bound: one terminal, one binding (I6).
+        // If the terminal's number has changed since the old binding was made, remove that binding explicitly. A
+        // terminal has at most one (I6).
         if let Some((other, old)) = old.filter(|(other, _)| *other != who)
             && let Some(temporary) = self.roster.unbind(&other, old)
         {

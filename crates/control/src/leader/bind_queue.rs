@@ -49,7 +49,7 @@ impl BindRequest {
     }
 }
 
-/// The Bind in progress for one terminal. Other modules only read it until it is finished.
+/// The Bind in progress for one terminal.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) bind_request: BindRequest,
@@ -77,14 +77,14 @@ pub(super) struct Job {
 pub(super) enum Stage {
     /// Just admitted, with nothing to wait for.
     Admitted,
-    /// The old connection's edge, `from`, was asked to close the binding with this epoch.
+    /// The Bind waits for the old connection's edge, `from`, to close the binding with this epoch.
     TakingOver { from: NodeId, epoch: Epoch },
     /// The old edge lost its link before it responded. The Bind starts over, because it may have to be postponed.
     Interrupted,
     /// Each of these edges' receipts must be applied up to this sequence number.
     AwaitingReceipts(Vec<(NodeId, u64)>),
-    /// `OpenSession` is being committed. Holds the previous binding, which a lookup might no longer find: its
-    /// temporary number may be freed with the old session.
+    /// `OpenSession` has been proposed. Holds the previous binding, which a lookup might no longer find: its temporary
+    /// number may be freed with the old session.
     Opening(Option<(Who, Epoch)>),
 }
 
@@ -134,7 +134,7 @@ impl BindQueue {
         self.jobs.get(key)
     }
 
-    /// Returns whether the session of a terminal's next connection is being committed.
+    /// Returns whether the terminal has a Bind in progress that has proposed `OpenSession`.
     pub(super) fn is_opening(&self, key: &Key) -> bool {
         self.jobs.get(key).is_some_and(|job| matches!(job.stage, Stage::Opening(_)))
     }
@@ -224,7 +224,7 @@ impl BindQueue {
         Some(key)
     }
 
-    /// Returns whether a Bind's wait is over. A Bind that still waits for receipts is queued again once they are
+    /// Returns whether a Bind can continue now. A Bind that still waits for receipts is queued again once they are
     /// applied.
     pub(super) fn advance(&mut self, key: &Key) -> bool {
         let Some(job) = self.jobs.get_mut(key) else { return false };
@@ -326,7 +326,8 @@ impl BindQueue {
         self.takeovers_extended_until_ms = now.mono_ms + TAKEOVER_WAIT_MS;
     }
 
-    /// Ends the waits that have timed out. At worst, the terminal then receives its in-flight window twice.
+    /// Ends the waits for takeovers and receipts that have timed out. The terminal may then receive its pushes in
+    /// flight twice.
     pub(super) fn expire_waits(&mut self, now: Now) {
         for (key, job) in &mut self.jobs {
             if job.deadline_ms > now.mono_ms {

@@ -1,7 +1,8 @@
-//! Assigns each bridge to an edge. A bridge stays on its edge for as long as that edge accepts terminals.
+//! Assigns each bridge to an edge. A bridge stays on its edge while that edge is in service, unless outbound traffic is
+//! paused.
 //!
-//! Bridges are placed or moved only when every edge is live or declared dead. An MQTT 3.1.1 bridge needs an
-//! edge of level 8 or higher.
+//! Bridges are placed or moved only when every edge is live or declared dead. An MQTT 3.1.1 bridge needs an edge of
+//! level 8 or higher.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,7 +108,7 @@ impl Bridges {
         // While outbound traffic is paused, no bridge is assigned to an edge. Edges of every version stop an
         // unassigned bridge, and the bridge keeps its sessions.
         let is_paused = cx.tables.is_outbound_paused();
-        // A silent edge may still be running a bridge until it is declared dead.
+        // Move no bridge while an edge is not live: that edge may still be running one until it is declared dead.
         if !is_paused && !edges.all_live() {
             return;
         }

@@ -57,7 +57,8 @@ impl Cluster {
         publish_lifetime_ms(self.agreed.1, cx.term.settings.ttl_max_ms)
     }
 
-    /// Sends the level, quotas and public certificate on an edge's new link, and forgets which peers it was sent.
+    /// Sends the level, quotas and public certificate on an edge's new link, and forgets which redirect addresses the
+    /// edge was sent.
     pub(super) fn edge_welcomed(
         &mut self,
         cx: &mut Context,

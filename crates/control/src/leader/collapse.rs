@@ -33,8 +33,8 @@ pub(super) fn begin(cx: &mut Context, flight: &InFlightPushes<'_>, withheld: &mu
     propose(cx, flight, withheld, by, &[]);
 }
 
-/// Starts the collapses that the tables list as unfinished, in case a hint or proposal was lost. Reads the
-/// oldest `limit`, and returns whether to read more at once. Pushes after `dispatched` are skipped, because
+/// Starts the collapses that the tables list as unfinished, in case a hint or proposal was lost. Reads at most `limit`
+/// of them, oldest first, and returns whether to read more at once. Pushes after `dispatched` are skipped, because
 /// dispatching them starts their collapse.
 pub(super) fn begin_marked(
     cx: &mut Context,

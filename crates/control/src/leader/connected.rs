@@ -1,7 +1,7 @@
 //! Keeps the connected set in the tables up to date. The set exists from level 9 on.
 //!
-//! A terminal gets no push until it is in the set. Only one command is in progress at a time, with all
-//! changes since the previous one, so a storm of connects costs few log entries.
+//! A terminal gets no push until it is in the set. Only one command is in progress at a time, and changes are batched
+//! meanwhile, so a storm of connects costs few log entries.
 
 use cluster_proto::{Feature, TerminalNo, TerminalSet, rows::ConnectedRow};
 use raft_store::{Command, CommandBody};
@@ -12,7 +12,8 @@ use super::{
     output::{ConnectedChange, Waiting},
 };
 
-/// The most rows in which one command adds terminals, and the most in which it removes some. Apply rewrites each row.
+/// The most rows of the connected set in which one command adds terminals, and the most in which it removes terminals.
+/// Apply rewrites each row.
 const ROWS_MAX: usize = 1_024;
 /// The most terminals that one command adds, and the most that it removes. Each costs apply one bit, and the leader a
 /// few lookups.
@@ -24,9 +25,9 @@ pub(super) struct Connected {
     recorded: TerminalSet,
     to_add: TerminalSet,
     to_remove: TerminalSet,
-    /// The terminals that may be live without being in the connected set: those that were connected when the
-    /// cluster was raised to level 9, and those that an edge reported in its resume. `None` until the first
-    /// command after the raise, in which case `to_add` is used instead.
+    /// The terminals that may be live without being in the connected set: those that were connected when the cluster
+    /// was raised to level 9, and those that an edge reported in its resume. While this is `None` (until the first
+    /// command after the raise), `to_add` is used instead.
     served_early: Option<TerminalSet>,
     /// The terminals that earlier leaders have recorded, and that may be at an edge which has not resumed.
     unreported: TerminalSet,
@@ -100,9 +101,8 @@ impl Connected {
         }
     }
 
-    /// Returns whether a terminal may be connected to an edge that has not resumed, and removes it from
-    /// `unreported`. If so, the caller must log that connection as lost. Unless `is_bound`, the terminal then
-    /// also leaves the connected set.
+    /// Removes a terminal from `unreported`, and returns whether it was there. If so, it leaves the connected set
+    /// unless `is_bound`, and the caller must log its connection as lost unless all edges have reported.
     pub(super) fn take_one_unreported(&mut self, no: TerminalNo, is_bound: bool) -> bool {
         let is_unreported = self.unreported.remove(no);
         if is_unreported && !is_bound {
@@ -186,7 +186,7 @@ impl Connected {
     /// Asserts that the bound terminals are in the set or about to join it, and that none is about to leave.
     pub(super) fn check_invariants(&self, bound: &TerminalSet) {
         assert_eq!(self.to_remove.intersection_len(bound), 0, "a bound terminal is about to be removed");
-        // The terminals of a command under way are in none of these sets.
+        // Check only between commands: the terminals that a command is adding are in neither `recorded` nor `to_add`.
         if !self.waits {
             let missing = bound.clone() - &self.recorded - &self.to_add;
             assert!(missing.is_empty(), "{missing:?} are bound, and will not be recorded");
