@@ -17,9 +17,10 @@ use cluster_proto::{
 pub enum Applied {
     /// The command succeeded, and has no further result.
     Done,
-    /// A command with this edge, lane and sequence number was applied before.
+    /// A command with this edge, lane and sequence number was applied before, in whole or in part.
     Duplicate,
-    /// The edge skipped a sequence number and must resume. Holds the last number that was applied.
+    /// The command is out of sequence, or its incarnation is not recorded, so the edge must resume. Holds the last
+    /// sequence number that was applied, or 0.
     Gap(u64),
     /// The command came from an incarnation of the edge that was replaced or declared dead.
     IncarnationOver,
@@ -35,14 +36,15 @@ pub enum Applied {
     },
     /// The state of a session after the command.
     Session {
-        /// The terminal's number, if it has one.
+        /// The terminal's number, or `None` if it has neither a registration nor a session.
         no: Option<TerminalNo>,
         /// The session's id, or `None` if the terminal has no session.
         session: Option<SessionId>,
         /// Whether the session existed before this connection (MQTT's Session Present).
         present: bool,
         expiry_s: u32,
-        /// All subscriptions of the session. Filled only for `OpenSession`.
+        /// The session's subscriptions, filled only for `OpenSession`. With `Feature::DeferredWork`, only the first
+        /// `SUBSCRIPTIONS_PER_PAGE`.
         subscriptions: Vec<Subscription>,
         /// The deliveries to resume, filled only for `OpenSession`. Those that wait for PUBCOMP come first, in the
         /// order of their PUBREC. Those whose PUBLISH must be resent follow, in their original order.
@@ -66,7 +68,8 @@ pub enum Applied {
         /// result.
         repeated: bool,
     },
-    /// The results of the pushes of a bundle, in order.
+    /// The results of the pushes of a bundle, in order. An extra `Duplicate` follows if an earlier command has decided
+    /// some of the bundle's messages.
     Bundle(Vec<Self>),
     /// A QoS 0 message was ordered among the pushes.
     Relayed {
@@ -106,7 +109,7 @@ pub enum Applied {
         /// [`crate::Tables::settled_by_deferred_sign_out`].
         taken: u64,
     },
-    /// The command has done what one entry allows, and must be proposed again.
+    /// The command cannot finish in this entry, and must be proposed again.
     Unfinished,
     Continued {
         /// The terminals whose deferred [cut-off](crate::Tables::is_cut_off) has finished, so that they may
@@ -119,8 +122,8 @@ pub enum Applied {
     Fetched(Vec<PushId>),
     Imported(ImportCounts),
     Reported {
-        /// How many of the named pushes exist and have this terminal in their audience. For `WakeChange::Confirm`, how
-        /// many confirmations match a wake that carried its message through the webhook.
+        /// How many of the named pushes exist, are for this terminal and, from level 9, are released to it. For
+        /// `WakeChange::Confirm`, how many confirmations match a wake that carried its message through the webhook.
         known: u64,
     },
 }
@@ -129,9 +132,9 @@ pub enum Applied {
 pub struct ImportCounts {
     /// Terminals that the import registered.
     pub added: u64,
-    /// Registered terminals for which something differs from the previous import.
+    /// Registered terminals that the import updated.
     pub changed: u64,
-    /// Terminals for which nothing differs from the previous import.
+    /// Registered terminals that needed no update.
     pub unchanged: u64,
     /// Devices whose installed application already uses a Carillon library.
     pub have_library: u64,
@@ -152,10 +155,10 @@ impl Applied {
     }
 }
 
-/// The reason why apply refused a command.
+/// The reason why the tables refused a command or a query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No app has this number.
+    /// The app does not exist, or is deleted.
     #[error("no such app: it may have been deleted; `carillon app list` shows the existing apps")]
     UnknownApp,
     /// A join token cannot be created or used.
@@ -290,7 +293,7 @@ pub enum Refusal {
          terminal with `carillon terminal owner`"
     )]
     OtherOwner,
-    /// A login would give its terminal more than the maximum number of tags.
+    /// A login or sign-in would give its terminal more than the maximum number of tags.
     #[error(
         "the login would give the terminal too many tags: remove tags from the terminal or from the login"
     )]
@@ -304,12 +307,12 @@ pub enum Refusal {
         max = cluster_proto::limits::TAGS_MAX
     )]
     TooManyUserTags(String),
-    /// The app has the maximum number of distinct quiet hours that are not on quarter hours.
+    /// The app would have too many distinct quiet hours that are not on quarter hours.
     #[error(
         "the app's terminals have too many different quiet hours: use quarter hours, such as 22:15-07:00"
     )]
     TooManyQuietHours,
-    /// The app already has the maximum number of categories with opt-outs.
+    /// The app would have too many categories with opt-outs.
     #[error("too many categories of the app have opt-outs: use one of them, or empty the list of one")]
     TooManyCategories,
     /// Settings of the kind that the command changes have changed since its caller read them.
@@ -324,7 +327,7 @@ pub enum Refusal {
     /// A bridge with this name already exists.
     #[error("a bridge named {0:?} already exists: choose another name, or remove that bridge first")]
     BridgeExists(String),
-    /// The new bridge conflicts with the bridge of this name.
+    /// The new or changed bridge conflicts with the bridge of this name.
     #[error(
         "the bridge {0:?} already connects to the same broker with the same client id or with overlapping topics: \
          choose another client id and other topics, or remove that bridge first"
@@ -384,7 +387,8 @@ pub enum Refusal {
          pace: use stages, or leave out the pace or the late audience"
     )]
     UsersWithPace,
-    /// The terminal is not registered, or its credential or inbox secret is void.
+    /// The terminal is not registered, or the credential, inbox secret or signing key that the command relies on is
+    /// void.
     #[error(
         "the terminal was deleted, revoked or logged out: register its address again with a new credential"
     )]

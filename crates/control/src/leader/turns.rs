@@ -1,4 +1,4 @@
-//! Serves the apps round-robin in each periodic task, such as expiry. The items of one app keep their order.
+//! Lets a periodic task, such as expiry, serve the apps round-robin. The items of one app keep their order.
 
 use std::collections::VecDeque;
 

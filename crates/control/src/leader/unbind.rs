@@ -15,7 +15,7 @@ use super::{
     shares::Shares, unreported::Unreported,
 };
 
-/// The number of terminals of deleted apps that one tick disconnects.
+/// Roughly the most terminals of deleted apps that one tick disconnects.
 const UNBOUND_PER_STEP: usize = 1_000;
 
 pub(super) struct Unbinder<'a> {

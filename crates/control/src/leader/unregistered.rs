@@ -1,4 +1,4 @@
-//! Lists, page by page, the connected clients that were not registered when they connected.
+//! Lists, page by page, the clients that are bound without a number or with a temporary one.
 
 use cluster_proto::{AppId, TerminalNo};
 
@@ -7,8 +7,8 @@ use crate::{UnregisteredFrom, UnregisteredPart};
 
 /// Returns one page of up to `limit` of an app's unregistered clients, or `None` while some edge is not live.
 ///
-/// Clients without a number come first. A client that gets a temporary number between two pages is therefore listed
-/// twice, rather than missed.
+/// Clients without a number come first. A client that gets a temporary number between two pages may therefore be listed
+/// twice, but is not missed.
 pub(super) fn part(
     roster: &Roster,
     app: AppId,

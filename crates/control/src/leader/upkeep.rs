@@ -32,7 +32,7 @@ impl Leader {
             let no = self.cx.tables.terminal_no(client.0, &client.1);
             let Some(no) = no.filter(|no| no.is_registered()) else { continue };
             if self.lanes.is_changing(&client) || self.binds.get(&client).is_some() {
-                // The registration may have ended a session that the leader does not know yet.
+                // Check again later: the registration may have ended a session that the leader does not know yet.
                 self.roster.missed_registrations.note();
             } else {
                 let (app, id) = client;
@@ -103,7 +103,7 @@ impl Leader {
     }
 
     fn step(&mut self, task: PeriodicTask) {
-        // Steps follow each other between ticks, and the hint of a longer retention may still be queued.
+        // Reread the retention before every step of a purge: the hint that it was extended may still be queued.
         if task.is_purge() {
             self.cx.read_settings();
         }
@@ -213,7 +213,7 @@ impl Leader {
             }
             PeriodicTask::CountTotals => {
                 self.cluster.count_totals(&cx.tables);
-                // The hint of a quota change may have been lost.
+                // Also reread the quotas, in case the hint of a change was lost.
                 self.quotas.follow(cx, &self.roster.edges);
                 None
             }

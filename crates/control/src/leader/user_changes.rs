@@ -18,7 +18,7 @@ use super::{context::Context, output::Waiting, roster::Roster};
 const SEARCHED_MAX: usize = 64 * 1024;
 /// The size in bytes at which a list ends. Later pushes count as sent.
 const LIST_SIZE_MAX: usize = 64 * 1024;
-/// The most terminals from which pushes are withheld. Beyond that, no list is made, and all released pushes of further
+/// Once pushes are withheld from this many terminals, further changes get no list, so all released pushes of their
 /// terminals count as sent.
 const TERMINALS_MAX: usize = 256 * 1024;
 

@@ -65,8 +65,8 @@ impl Withheld {
         *self.recalls.entry(push).or_default() += 1;
     }
 
-    /// Ends one proposal of a recall. Returns whether the outcome is known: this one succeeded, or was the last to
-    /// fail.
+    /// Ends one proposal of a recall. Returns whether the outcome is known: this proposal succeeded, or no other is
+    /// outstanding.
     pub(super) fn end_recall(&mut self, push: PushId, is_done: bool) -> bool {
         if !is_done && let Some(proposals @ 2..) = self.recalls.get_mut(&push) {
             *proposals -= 1;

@@ -93,7 +93,7 @@ pub(crate) fn set_subscriptions(txn: &mut Txn<'_>, app: AppId, most: u32) -> Res
     Ok(Applied::Done)
 }
 
-/// Returns an app's current usage.
+/// Returns an app's counts of registered terminals and of bytes in stored pushes.
 pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<AppCount, StoreError> {
     Ok(read(tables, &keys::app_count(app))?.unwrap_or_default())
 }

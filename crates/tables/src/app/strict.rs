@@ -1,4 +1,4 @@
-//! The cluster setting `strict-apps`, with which new apps start with the safer choice of each app setting.
+//! The cluster setting `strict-apps`, which gives new apps stricter settings for alias changes and unknown ids.
 
 use cluster_proto::{AppId, settings::UnknownIds};
 

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Logs one of two terminals out of a push in flight, and loses the Withdraw with the leader. Returns what the next
-/// leader sends to the edge, and what the edge must withdraw.
+/// Logs out one of two terminals that have pushes in flight, and replaces the leader before the edge gets the
+/// withdrawal. Returns what the new leader sends to the edge, and what the edge must withdraw.
 fn resume_after_logout(level: Level) -> (Vec<Sent>, Vec<(PushId, TerminalSet)>) {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2"]);

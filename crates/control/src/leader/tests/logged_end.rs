@@ -13,7 +13,7 @@ fn a_takeover_neither_times_out_nor_publishes_the_will_before_the_old_connection
 
     w.request(b, SessionRequestBody::Bind(w.persistent("tv-1")));
     w.unbound(&old, 0, Vec::new());
-    // A takeover without a will waits for 2 s.
+    // Wait longer than the 2 s after which a takeover without a will would time out.
     for _ in 0..3_000 / TICK_MS {
         w.leader.restart_silence_timers(w.now);
         w.pass(TICK_MS);

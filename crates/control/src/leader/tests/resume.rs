@@ -25,7 +25,7 @@ fn finish_resume(w: &mut World) -> TerminalSet {
     sent.into_iter().find_map(behind).unwrap_or_default()
 }
 
-/// Like [`World::request`], without finishing the resumes.
+/// Sends a Bind, without running the remaining steps of any resume.
 fn bind_between_steps(w: &mut World, link: LinkId, id: &str) {
     let body = SessionRequestBody::Bind(w.bind(id));
     w.leader.handle(w.now, Event::Session(link, SessionRequest { request: 1, body }));

@@ -102,7 +102,7 @@ fn a_relayed_message_follows_its_publishers_push_that_was_committed_after_its_pr
         while !w.held.is_empty() {
             w.commit_held();
         }
-        // Other publishers' later pushes are not waited for.
+        // The relayed message must not wait for this later push, which is not its publisher's.
         w.push_to(&["tv-1"]);
         let a = w.relink(1, Vec::new(), Vec::new());
         let message = published("news", Qos::AtMostOnce);

@@ -71,7 +71,7 @@ pub(super) struct World {
     requests: u64,
     /// The last sequence number used in each lane of each edge.
     seqs: BTreeMap<(u64, Lane), u64>,
-    /// Whether proposals are committed at once. Otherwise they collect in `held`.
+    /// Whether each `Action::Propose` is committed at once. Otherwise they collect in `held`.
     pub(super) commits: bool,
     pub(super) held: Vec<(Token, Command)>,
     /// Dropped last, because closing a database whose files are already deleted takes a second.
