@@ -15,7 +15,8 @@ use super::{
 };
 
 impl Recaller<'_> {
-    /// Proposes a logout that lists which of the pushes are in flight. They are withheld until its outcome is known.
+    /// Proposes a logout that lists which of `pushes` are in flight. All of `pushes` are withheld from the terminal
+    /// until the outcome is known.
     pub(super) fn log_out(
         &mut self,
         no: TerminalNo,

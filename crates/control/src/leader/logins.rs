@@ -1,8 +1,8 @@
 //! Sends edges the login configuration, app names, and the changes that take permissions from connected terminals.
 //!
-//! Each version of a user's record has a serial number. Changing the record voids (invalidates) that serial,
-//! which ends the logins made with it. The tables keep the serials that the last 4,096 changes voided; an
-//! edge that is further behind disconnects all users.
+//! Each version of a password user has a serial number. Changing or removing the user voids that serial, which ends the
+//! logins made with it. The tables keep the serials that the last 4,096 changes voided; an edge that is further behind
+//! disconnects all password users.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,7 @@ use super::{context::Context, event::LinkId};
 
 /// The most changes of users whose voided serials the leader sends without being asked. An edge requests older ones.
 const VOIDED_SENT_MAX: u64 = 64;
-/// With more apps than this, a change to the apps waits for the next tick unless logins are in use, because each update
-/// lists all apps.
+/// Each update lists all apps. So with more apps than this, and no logins in use, an update waits for the next tick.
 const APPS_SENT_AT_ONCE_MAX: usize = 256;
 
 /// A summary of what the edges were last sent, with which changes are detected.
@@ -55,7 +54,8 @@ impl SentToEdges {
     /// Sends on these links what has changed since the last call.
     pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         let before = std::mem::replace(self, Self::new(&cx.tables));
-        // An edge sends login requests only to a leader that has sent it the login configuration.
+        // Send the login configuration when the first serial is voided. Without it, an edge may be unable to request
+        // voided serials.
         let is_first = before.counts.voided == 0 && self.counts.voided > 0;
         let has_changed = is_first
             || (before.counts.changes, &before.apps, before.is_paused)
@@ -71,9 +71,8 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            // An edge waits for the count of voided users, unless its keys arrive before any login
-            // configuration. The keys and the configuration use different streams and may arrive in either
-            // order, so always send the count with the first configuration.
+            // Always send the count of voided users with the first login configuration. That configuration may overtake
+            // the credential keys, which use another stream, and the edge then waits for the count.
             let may_lack_count = has_changed && before.counts == LoginCounts::default();
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
@@ -111,7 +110,8 @@ impl SentToEdges {
     }
 }
 
-/// Sends the login state on a new link. This must precede the keys, without which an edge admits no terminal.
+/// Sends the login state on a new link. This must precede the credential keys, without which an edge admits no
+/// terminal.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
     if cx.tables.has_sign_outs(AppId::DEFAULT) {
         cx.out.control(link, LeaderControl::HasSignOuts);
@@ -137,8 +137,8 @@ fn tell_logins(cx: &mut Context, link: LinkId, level: Level) {
     cx.out.control(link, LeaderControl::Logins(Box::new(logins), cx.tables.apps()));
 }
 
-/// Returns the serials that the user changes after `before` and up to `last` have voided. Covers only the latest
-/// `VOIDED_SENT_MAX` changes.
+/// Returns the serials that were voided by the changes numbered `before + 1..=last`. Covers only the latest
+/// `VOIDED_SENT_MAX` of these changes.
 fn voided_since(tables: &Tables, before: u64, last: u64) -> Vec<u64> {
     let first = before.max(last.saturating_sub(VOIDED_SENT_MAX)) + 1;
     (first..=last).filter_map(|ordinal| tables.voided_users(ordinal)).flat_map(|users| users.0).collect()

@@ -10,7 +10,7 @@ use raft_store::{Command, CommandBody};
 
 use super::output::{LossNo, Output, Waiting};
 
-/// The most blocks of 65,536 terminals in one command.
+/// The most blocks of 65,536 terminals in one `ConnectionsLost` or `EdgeLost` command.
 pub(super) const BLOCKS_PER_COMMAND: u32 = 32;
 
 #[derive(Debug, Default)]

@@ -44,7 +44,7 @@ impl MissedLogouts {
         while items > 0 {
             items -= 1;
             if let Some((push, no)) = self.sent.as_mut().and_then(|(push, nos)| Some((*push, nos.next()?))) {
-                // The reports also name shares, and connections that have ended.
+                // Skip the shares and the ended connections that the edge has also reported.
                 if roster.is_bound_at(no, edge) && !must_be_completed(tables, push, no) {
                     self.found.entry(push).or_default().insert(no);
                 }

@@ -511,8 +511,8 @@ impl Leader {
             self.postponed.retry(key);
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
-        // The session is still attached to the ended connection. After the link is closed, the edge resumes and repeats
-        // its requests in order.
+        // The session may still be attached to the ended connection. Close the link, so that the edge resumes and
+        // repeats its requests in order.
         self.close(link);
     }
 
@@ -535,7 +535,7 @@ impl Leader {
     }
 
     fn end_quiet_hours(&mut self) {
-        // Restoring an edge also rewinds terminals, and no terminal may be rewound twice.
+        // Wait while an edge is being restored. Restoring also rewinds terminals, and they must not be rewound twice.
         if self.roster.edges.is_any_restoring() {
             return;
         }

@@ -49,7 +49,7 @@ pub(super) enum Waiting {
     LoggedOut(LoggingOut),
     /// An empty command after commands that change users, with the terminals of each.
     UsersChanged(Vec<TerminalSet>),
-    /// One part of the collapse by this push.
+    /// One command of a collapse, with the push that replaces the older ones.
     Collapsed(PushId),
     /// The terminals that were seen on this day.
     Seen(u32, TerminalSet),
@@ -61,7 +61,7 @@ pub(super) enum Waiting {
     /// A step of a periodic task, which has one step in progress at a time.
     PeriodicTask(PeriodicTask),
     /// A step of a periodic task whose next step follows as soon as this command is applied: the last command for one
-    /// page of a search, or the release of one costly push.
+    /// page of a search, or the release of one push whose audience is costly to resolve.
     Page(PeriodicTask),
     /// See [`Output::propose_until_applied`].
     Retried(Box<(Command, Waiting)>),
@@ -124,7 +124,7 @@ pub(super) struct Publishing {
     pub(super) refused: Option<RefuseReason>,
     /// The app and topic, if the frame is a push.
     pub(super) topic: Option<(AppId, Box<str>)>,
-    /// The publisher, if the frame is a push or a QoS 0 message.
+    /// The publisher, if the frame is a push or a QoS 0 message to relay.
     pub(super) publisher: Option<Slot>,
 }
 
@@ -149,7 +149,7 @@ pub(super) struct Output {
     waiting: Unanswered<Waiting>,
     /// The retried commands that have failed since the last tick. Bounded by the proposals that were in the log.
     failed: Vec<(Command, Waiting)>,
-    /// The number of proposals in progress that open, change or detach a session.
+    /// The number of proposals in progress for which `Waiting::is_session_write` is true.
     session_writes: usize,
 }
 

@@ -5,7 +5,7 @@
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// The first step, and the smallest.
+    /// The size of the first step, which is also the smallest.
     pub(super) least: u32,
     /// The largest size that doubling after each step reaches. It is about the budget of one log entry.
     pub(super) doubled: u32,
@@ -19,7 +19,7 @@ impl Bounds {
     }
 }
 
-/// A step that was committed, and left a backlog.
+/// A step whose proposal has completed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     pub(super) limit: u32,

@@ -124,7 +124,8 @@ impl PeriodicTask {
             | Self::FreeNumbers
             | Self::ForgetHanded
             | Self::SettleLost => Bounds::from(256),
-            // Bundles are cheap to purge, and each edge may have 65,536 messages queued for the log ahead of a step.
+            // Allow very large steps: each edge may have 65,536 messages queued for the log ahead of a step, and
+            // bundles are cheap to purge.
             Self::PurgePushes | Self::PurgePublishes => {
                 Bounds { least: 256, doubled: 1_024, most: 512 * 1024 }
             }

@@ -57,7 +57,7 @@ impl Postponed {
         None
     }
 
-    /// Keeps a Bind until the next tick, or until [`Self::retry`].
+    /// Keeps a Bind until a tick or [`Self::retry`] makes it due. Refuses the terminal's older postponed Bind as stale.
     pub(super) fn insert(&mut self, out: &mut Output, key: &Key, bind_request: BindRequest) {
         self.refuse_older(out, key);
         self.binds.insert(key.clone(), bind_request);

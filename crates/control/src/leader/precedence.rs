@@ -37,7 +37,7 @@ impl Slot {
 pub(super) struct Precedence {
     /// The last push whose publisher this leader does not know.
     unknown: PushId,
-    /// The last push of each slot.
+    /// For each slot, the last push that its later QoS 0 messages must not overtake.
     last: Vec<u64>,
     /// For each slot, the number of proposed pushes without a result, whose ids are therefore not known yet.
     unanswered: Vec<u32>,
@@ -92,9 +92,9 @@ impl Precedence {
         self.unknown = self.unknown.max(push);
     }
 
-    /// Returns the `Order` of a QoS 0 message at `position`: `after` is the last push that it must not
-    /// overtake. Later messages of its publisher must follow that push too. If the message is retained, so
-    /// must the later retained messages of its topic.
+    /// Returns the `Order` of a QoS 0 message that follows the push `position` in the log. `Order::after` is the last
+    /// push that the message must not overtake. Later messages of its publisher must follow that push too. If the
+    /// message is retained, so must the later retained messages of its topic.
     pub(super) fn order_of(&mut self, publisher: Slot, message: &Message, position: PushId) -> Order {
         if !message.retain {
             return self.order_of_next(publisher, position);
@@ -114,7 +114,8 @@ impl Precedence {
         Order { position, after: PushId(self.last[publisher.0]).max(self.unknown).min(position) }
     }
 
-    /// Returns whether messages of this publisher have to follow a push of this term, or a queued QoS 0 message.
+    /// Returns whether this publisher's next messages must follow a push or a queued QoS 0 message. Ignores the pushes
+    /// that count only because their publisher is unknown.
     pub(super) fn has_message_of(&self, publisher: Slot) -> bool {
         self.last[publisher.0] > 0 || self.unanswered[publisher.0] > 0 || self.queued[publisher.0] > 0
     }

@@ -21,8 +21,8 @@ pub(super) fn record(
 ) {
     let changes = reports.iter().filter(|(no, change)| cx.tables.would_change_profile(*no, change));
     let changing: BTreeSet<TerminalNo> = changes.map(|(no, _)| *no).collect();
-    // Keep all reports of a terminal that changes: one that equals the stored value may undo an earlier one in this
-    // batch.
+    // Keep all reports of a terminal whose profile changes. A report that equals the stored value may undo an earlier
+    // report in this batch.
     reports.retain(|(no, _)| changing.contains(no));
     if reports.is_empty() {
         return reply(cx, link, true);

@@ -22,7 +22,7 @@ use super::{
     roster::Roster, withheld::Offer,
 };
 
-/// The most messages that the leader's thread reads in one turn to send along with pages. This is enough for one
+/// The most messages that the leader's thread reads to send along with one batch of pages. This is enough for one
 /// terminal's page. When many terminals return at once, their edges fetch the rest, which other threads read.
 const MESSAGES_MAX: usize = OWED_PER_PULL_MAX;
 /// The size of the largest message that is sent along with a page. The edge fetches larger ones, so that they do not
@@ -56,7 +56,7 @@ impl Pull {
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     pub(super) declined: Declined,
-    /// Pulls that arrived in batches, and wait for their first turn.
+    /// Pulls that wait for their first turn, and are served in batches.
     queued: VecDeque<Pull>,
     /// Pulls that have reached a withheld push, and wait for its outcome.
     waiting: BTreeMap<(PushId, TerminalNo), Pull>,
@@ -71,8 +71,8 @@ pub(super) struct Pulls {
 }
 
 impl Pulls {
-    /// Sends the next page of a terminal's pending pushes, unless the pull must wait. Returns the terminal, and whether
-    /// this was the last page, which makes the terminal live.
+    /// Sends the next page of a terminal's pending pushes, unless the pull must wait or is outdated. Returns the
+    /// terminal, and whether this was the last page, which makes the terminal live.
     pub(super) fn pull(
         &mut self,
         cx: &mut Context,
@@ -175,8 +175,8 @@ impl Pulls {
         served
     }
 
-    /// Makes a page of the rows that were found, or else keeps the pull for later. The caller must record the page's
-    /// pushes as handed out, and send it before anything else is dispatched.
+    /// Makes a page of `rows`. Returns `None` if the pull is kept for later, or dropped as outdated. The caller must
+    /// record the page's pushes as in flight, and send the page before anything else is dispatched.
     fn page(
         &mut self,
         cx: &Context,
@@ -228,7 +228,7 @@ impl Pulls {
                 row.marked && linked.knows_marks(|| cx.tables.push(row.of).map(|it| it.message.kind));
             OwedPush { marked, ..OwedPush::new(row.head) }
         };
-        // This includes the deliveries that the session has resumed. The session recognizes and skips them.
+        // The page may include deliveries that the session has already resumed. The session skips them.
         let pushes = rows[..undecided.map_or(rows.len(), |(at, _)| at)].iter().map(owed).collect();
         roster.set_live(no, epoch, live);
         Some(Owed { no, epoch, pushes, live })
@@ -247,7 +247,7 @@ impl Pulls {
             None => std::mem::take(&mut self.cut_off).into_values().collect(),
         };
         for pull in pulls {
-            // The pull of a newer connection may be there already.
+            // Do not replace the pull of a newer connection.
             if self.long.get(&pull.request.no).is_none_or(|other| other.request.epoch < pull.request.epoch) {
                 self.defer(Pull { turn: 0, ..pull });
             }
@@ -299,7 +299,8 @@ fn messages(tables: &Tables, mut pushes: Vec<PushId>) -> Vec<(PushId, Message)> 
 
 /// Sends one page of the retained messages for a new subscription. A request reads a bounded number of topics.
 ///
-/// The page is ordered among the deliveries, so an older value cannot follow it, and a newer one cannot precede it.
+/// For an edge of level 8 or higher, the page is ordered among the deliveries, so an older value cannot follow it, and
+/// a newer one cannot precede it.
 pub(super) fn retained(
     cx: &mut Context,
     roster: &Roster,

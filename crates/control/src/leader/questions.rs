@@ -28,7 +28,7 @@ impl Leader {
                 self.recaller().cancel(app, push, act.map(|act| *act), reply)
             }
             Question::DeliveredByInbox(no, waves) => self.recaller().withdraw_delivered(no, &waves),
-            // A connected terminal's own pull settles its declined pushes.
+            // A connected terminal's own pull settles the pushes that it has opted out of.
             Question::DeclinedAtInbox(no, _) if roster.is_bound(no) => {}
             Question::DeclinedAtInbox(no, waves) => {
                 for wave in waves.into_iter().filter(|wave| *wave <= self.dispatch.last()) {
@@ -41,7 +41,7 @@ impl Leader {
             Question::ChangeUsers(terminals, proposing, reply) => {
                 let changes = &mut self.withheld.user_changes;
                 let dispatched = self.dispatch.last();
-                // A temporary number may have gone to a share since the caller read it.
+                // Leave out shares, which may have been given a terminal's temporary number since the caller read it.
                 let terminals = terminals - flight.shares.numbers();
                 let _ = reply.send(changes.begin(
                     cx,

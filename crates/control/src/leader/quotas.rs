@@ -81,7 +81,8 @@ impl AppQuotas {
         frame
     }
 
-    /// Sends the edges the subscription quotas, which they enforce per filter, if changed. Returns the frame with them.
+    /// Sends the edges each app's limit on subscriptions per session, if any has changed. Returns the frame with the
+    /// limits.
     pub(super) fn follow_subscriptions(&mut self, cx: &mut Context, edges: &Edges) -> LeaderControl {
         let quotas = cx.tables.subscription_quotas();
         let frame = LeaderControl::SubscriptionQuotas(quotas.clone());

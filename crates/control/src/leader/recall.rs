@@ -68,7 +68,7 @@ impl Recaller<'_> {
         }
     }
 
-    /// Returns the recall command, which lists the terminals with the push in flight, and withholds it from all others.
+    /// Starts withholding `push`, and returns the recall command, which lists the terminals that have it in flight.
     fn begin(&mut self, app: AppId, push: PushId, act: Option<Act>) -> Command {
         self.withheld.begin_recall(push);
         let in_flight = self.flight.holders(&self.cx.tables, push);
@@ -76,7 +76,7 @@ impl Recaller<'_> {
     }
 
     /// Handles the result of a recall, and returns whether its outcome is now known. After a commit, the tables keep
-    /// the push from being sent. After a failure, it is delivered as usual.
+    /// the push from being sent. After a definite failure, the push is delivered as usual.
     pub(super) fn answered(&mut self, push: PushId, result: &ProposalResult) -> bool {
         if matches!(result, Err(ProposeError::Unknown(_)))
             && let Some((app, _)) = self.cx.tables.app_and_own_id(push)

@@ -1,5 +1,6 @@
-//! Tracks each edge's topic filters, because some subscriptions are known only to their edge. Also relays the
-//! QoS 0 messages that need the leader: those from the log, and those for shares. `routes` relays all others.
+//! Tracks each edge's topic filters, because some subscriptions are known only to their edge. Also relays the QoS 0
+//! messages that need the leader: those from the log, those for shares, and those that must not overtake a message for
+//! a share. `routes` relays all others.
 
 use std::collections::BTreeSet;
 
@@ -125,9 +126,9 @@ impl Relay {
         shares.relay(cx, roster, transient, order);
     }
 
-    /// Relays a QoS 0 message from the log to every edge with a subscriber, including the edge that it came
-    /// from, and to each matching share. It may be a retained value, which subscribers must not miss. So
-    /// edges of level 8 and higher get it as a delivery, which a full queue does not drop.
+    /// Relays a QoS 0 message from the log to every live edge with a subscriber, including the edge that it came from,
+    /// and to each matching share. It may be a retained value, which subscribers must not miss. So edges of level 8 and
+    /// higher get it as a delivery, which a full queue does not drop.
     pub(super) fn relay_logged(
         &self,
         cx: &mut Context,

@@ -136,8 +136,8 @@ fn accepted(applied: Option<&Applied>) -> Result<(PushId, bool), RefuseReason> {
     }
 }
 
-/// Handles a bundle that this proposal did not apply. If it was committed before, responds with the refusals that the
-/// tables have recorded. If the proposal failed, closes the link.
+/// Handles a bundle that this proposal did not apply in full. If it was committed before, responds with the refusals
+/// that the tables have recorded. Otherwise closes the link.
 fn not_applied(
     cx: &mut Context,
     edges: &Edges,

@@ -29,7 +29,7 @@ struct Divided {
 }
 
 impl Parts {
-    /// Proposes a bundle, usually as one command. `place` has its predecessors and options.
+    /// Proposes a bundle as one command, or as several if it is too costly for one log entry.
     pub(super) fn propose(
         &mut self,
         cx: &mut Context,
