@@ -16,9 +16,9 @@ pub struct Settings {
     pub retention_ms: u64,
     /// How long settled messages that terminals have published are kept, in milliseconds.
     pub publish_retention_ms: u64,
-    /// How long the deltas of receipt streams are kept, in milliseconds.
+    /// How long the rows of receipt streams and event streams are kept, in milliseconds.
     pub receipts_retention_ms: u64,
-    /// The most bytes of deltas that are kept for one app.
+    /// The most bytes that are kept of each receipt stream or event stream.
     pub receipts_bytes_max: u64,
     pub timeouts: Timeouts,
 }

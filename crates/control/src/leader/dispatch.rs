@@ -52,8 +52,8 @@ pub(super) struct Dispatch {
     /// The hints up to this push may list terminals for which the push has since been cancelled, or that have opted
     /// out.
     outdated: PushId,
-    /// The terminals that were bound while hints were still queued, with the last push of those hints. Such a
-    /// hint may list a terminal whose old session has since ended.
+    /// The terminals for which hints may be outdated, with the last push of those hints. For example, a queued hint may
+    /// list a terminal whose old session has since ended.
     ///
     /// New terminals join the second set, so that the first can be discarded even under steady load.
     bound_early: [(PushId, TerminalSet); 2],
@@ -71,9 +71,9 @@ pub(super) struct Dispatch {
 #[derive(Debug)]
 enum Following {
     Frame(LinkId, Box<Deliver>),
-    /// A QoS 0 message of this publisher.
+    /// A QoS 0 message, with its publisher's slot in `Precedence`.
     Relayed(Slot, Box<RelayedMessage>),
-    /// The response to a PUBLISH of this publisher.
+    /// The response to a PUBLISH, with its publisher's slot in `Precedence`.
     Answer(LinkId, Slot, Published),
     /// A push that only best-effort subscribers get.
     BestEffort(Box<AcceptedPush>),
@@ -103,9 +103,8 @@ impl Dispatch {
         self.distrust_hints(&TerminalSet::one(no), last_push);
     }
 
-    /// Marks the hints up to `last_push` as possibly outdated for these terminals: the tables may have settled those
-    /// pushes as unsent, because the terminals were not connected then. Dispatch reads such pushes from the tables
-    /// instead.
+    /// Marks the hints up to `last_push` as possibly outdated for these terminals, because the tables may have settled
+    /// those pushes for them since. Dispatch reads such pushes from the tables instead.
     pub(super) fn distrust_hints(&mut self, terminals: &TerminalSet, last_push: PushId) {
         if last_push > self.last {
             let [_, (upto, nos)] = &mut self.bound_early;
@@ -262,8 +261,8 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Dispatches from the tables the pushes up to `hinted` whose hints were lost (I7). No more hints may arrive for
-    /// them.
+    /// Dispatches from the tables the pushes up to `hinted` whose hints were lost (I7). Every hint up to `hinted` must
+    /// have arrived or be lost.
     pub(super) fn rescan(&mut self, hinted: PushId) {
         self.state.hinted = self.state.hinted.max(hinted);
         self.catch_up();
@@ -359,7 +358,7 @@ impl Dispatcher<'_> {
                 Some(edge) if edge.is_restoring() => *self.state.unsent.entry(node).or_default() |= &targets,
                 _ => {}
             }
-            // An edge does not cache a message that it is sent for a single terminal.
+            // `kept_by` lists the edges that cache the message. An edge that gets it for a single terminal does not.
             if targets.len() != 1 {
                 kept_by.insert(node);
             }
@@ -412,9 +411,11 @@ impl Dispatcher<'_> {
         self.catch_up();
     }
 
-    /// Returns each edge's targets: the live terminals and, for an urgent push, also those that are catching up. An
-    /// edge with only best-effort subscribers gets an empty set. Edges with such subscribers are first sent the
-    /// terminals that must get no best-effort copy.
+    /// Returns each edge's targets: the live terminals and, for an urgent push, also those that are catching up.
+    /// Terminals for which quiet hours hold the push are left out.
+    ///
+    /// An edge with best-effort subscribers is included even if it has no targets. This function tells such an edge
+    /// which terminals must get no best-effort copy.
     fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();

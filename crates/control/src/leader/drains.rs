@@ -1,9 +1,9 @@
 //! Moves terminals between edges: off edges that are drained or shutting down, and, in a rebalance, from fuller edges
 //! to emptier ones.
 //!
-//! The operator's orders are in the tables. This module keeps only the rate of moving, which a new leader
-//! determines anew. An edge that refuses CONNECT, or has an excess in a rebalance, gets `SendAway` every 200
-//! ms, with a number of terminals and weighted addresses.
+//! The operator's orders are in the tables. This module keeps the rate and progress of the moves, which a new leader
+//! determines anew. An edge that refuses CONNECT, or has an excess in a rebalance, gets `SendAway` every 200 ms, with a
+//! number of terminals and weighted addresses.
 
 use std::collections::BTreeMap;
 
@@ -170,8 +170,8 @@ impl Drains {
             let rate = self.orders.drains.get(node).filter(|_| !stops).map_or(0, |order| order.rate);
             wanted.insert(*node, self.within_rate(Some(*node), rate, *terminals));
         }
-        // An empty drained edge still redirects the CONNECTs that it refuses. Count at least one terminal per
-        // destination, so that it gets weights by load for those too.
+        // Count at least one terminal per destination, so that the weights reflect the loads even when the drained
+        // edges are empty. Those edges still use the weights to redirect the CONNECTs that they refuse.
         let coming = leaving.values().sum::<u64>().max(self.accepting_edges.len() as u64);
         let to = destinations(edges, &self.accepting_edges, coming, 1);
         for (node, count) in divide(self.allowance(cx, edges), &wanted) {
@@ -215,7 +215,7 @@ impl Drains {
         self.rebalance = Some(rebalance);
     }
 
-    /// Returns how many of the `wanted` terminals may be sent away in this tick, at `rate` per second; 0 means
+    /// Returns how many of the `wanted` terminals may be sent away in this tick, at `rate` per second. A `rate` of 0 is
     /// unlimited. Only a fraction of a terminal carries over to the next tick.
     fn within_rate(&mut self, of: Option<NodeId>, rate: u32, wanted: u64) -> u64 {
         if rate == 0 {

@@ -27,8 +27,8 @@ pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
 
 /// The longest that an edge with a working link takes to send a receipt.
 pub(super) const RECEIPTS_LAG_MS: u64 = 500;
-/// The longest that a fallback deadline waits for the edges' receipts, so that one edge with an unstable link cannot
-/// stop all fallbacks.
+/// How long a fallback deadline waits for receipts while an edge is not live or has just resumed. The wait is limited
+/// so that one edge with an unstable link cannot stop all fallbacks.
 const EDGES_WAIT_MAX_MS: u64 = 60_000;
 /// Above this audience size, each row of a push is a large set, and counts as `ROWS_PER_LARGE_SET` rows.
 const LARGE_SETS_FROM: u64 = 1_024;
@@ -136,8 +136,8 @@ pub(super) fn publish_wills(cx: &Context, turns: &mut Turns, limit: u32) -> Opti
     turns.divide(cx, Queue::Will, due_before_ms(cx), |_| CommandBody::PublishWills { limit })
 }
 
-/// Returns the command that removes the next rows of a deleted app. Removal waits until all edges have reported their
-/// terminals, and the app's terminals are disconnected.
+/// Returns the command that removes the next rows of a deleted app. Removal waits until all edges are live and the
+/// app's terminals are disconnected.
 pub(super) fn remove_app(
     cx: &Context,
     roster: &Roster,

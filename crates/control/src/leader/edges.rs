@@ -49,7 +49,7 @@ const STALLED_MS: u64 = 1_000;
 /// The length to which an edge's address is cut in the record of its loss. The longest host name with a port fits.
 const ADDRESS_CHARS_MAX: usize = 260;
 
-/// An edge that has not been declared dead. Other modules only read it.
+/// The leader's state for one edge, kept until the edge's end is committed. Other modules only read it.
 #[derive(Debug)]
 pub(super) struct Edge {
     pub(super) incarnation: Incarnation,
@@ -63,7 +63,7 @@ pub(super) struct Edge {
     /// The program version that the edge has reported. Older edges report none.
     pub(super) version: Option<String>,
     pub(super) link: Option<LinkId>,
-    /// The peer of the current link, or else of the last one.
+    /// The peer of the current link, or else of the last one. A placeholder until the edge first links to this leader.
     pub(super) caller: Caller,
     pub(super) draining: bool,
     /// The edge's last report of whether it accepts terminals, updated by the `Drained` frames sent to it since.
@@ -74,11 +74,10 @@ pub(super) struct Edge {
     heard_ms: u64,
     /// The monotonic time until which the edge counts as just resumed: one lease after its last resume.
     just_resumed_until_ms: u64,
-    /// The sequence number of the last publish that the edge queued before it resumed, from
-    /// [`EdgeControl::LastPublish`] on the present link. `None` for an edge below level 9, which lacks that
-    /// frame.
+    /// The sequence number of the last publish that the edge queued before it resumed. `None` until
+    /// [`EdgeControl::LastPublish`] arrives on the present link. An edge below level 9 never sends that frame.
     last_publish: Option<u64>,
-    /// The last link on which the edge has asked for recalls.
+    /// The last link on which the edge has sent `Lookup::Recalls`, which shows that it wants the pushes' metadata.
     watching: Option<LinkId>,
     phase: Phase,
     /// Whether the edge has reported its terminals to this leader, or has started a new incarnation under it.
@@ -176,7 +175,8 @@ impl Edge {
     }
 
     /// Returns whether the edge will report the end of each connection that holds a session, unless it is declared
-    /// dead. An edge below level 9 may have omitted that report for a refused CONNECT.
+    /// dead. An edge below level 9 may omit that report for a refused CONNECT, so it is relied on only until one lease
+    /// after its resume.
     pub(super) fn will_report_ends(&self, now: Now) -> bool {
         self.supports(Feature::OrderedSessionEnd) || !self.is_live() || self.has_just_resumed(now)
     }
@@ -303,7 +303,7 @@ impl Edges {
         self.get(node).filter(|edge| edge.link == Some(link)).map(|edge| (node, edge))
     }
 
-    /// Returns the node id that was announced on a link, even by a duplicate process or an edge that was declared dead.
+    /// Returns the node id that was announced on a link, even if that is not the edge's current link.
     pub(super) fn node_of(&self, link: LinkId) -> Option<NodeId> {
         self.links.get(&link).copied()
     }
@@ -647,8 +647,8 @@ fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
     }
 }
 
-/// Sends the revocations before the keys. An edge accepts no token until it has keys, so it never accepts a
-/// revoked one.
+/// Sends the revocations of API tokens, and then the signing keys. An edge accepts no token until it has keys, so it
+/// knows the revocations before it accepts the first token.
 fn tell_keys(cx: &mut Context, link: LinkId) {
     let revocations = cx.tables.revocations();
     if !revocations.is_empty() {

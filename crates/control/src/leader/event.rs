@@ -65,7 +65,7 @@ pub enum Event {
     Session(LinkId, SessionRequest),
     Publish(LinkId, Publish),
     Receipts(LinkId, Receipts),
-    /// A QoS 0 message that the link's relay has left to the leader, and its position among the pushes.
+    /// A QoS 0 message that `LinkRelay` has left to the leader's task, and its position among the pushes.
     Transient(LinkId, Transient, Order, Detour),
     LinkClosed(LinkId),
     /// A push was applied.
@@ -85,7 +85,7 @@ pub enum Event {
         issued_until: u64,
     },
     KeysChanged,
-    /// Apps or their quotas changed.
+    /// Apps or their settings changed.
     AppsChanged,
     /// Logins or users changed.
     LoginsChanged,
@@ -95,10 +95,11 @@ pub enum Event {
     /// These terminals have opted out of some or all pushes.
     OptedOut(TerminalSet),
     Registered(AppId, Vec<tables::effect::NewlyRegistered>),
-    /// The level or the settings of the cluster changed.
+    /// Cluster-wide state changed, such as the level, the settings or the delivery pause.
     AgreementChanged,
     Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
-    /// Hints about credentials or keys were lost. The leader closes all links, so edges catch up when they resume.
+    /// Hints about credentials, keys or attributes were lost. The leader closes all links, so edges catch up when they
+    /// resume.
     CredentialsUnknown,
     /// Hints of registrations that ended no session were lost.
     RegistrationsUnknown,
@@ -146,7 +147,8 @@ pub enum Question {
     Presence(AppId, TerminalId, oneshot::Sender<Option<NodeId>>),
     /// Returns the numbered terminals that are bound to any edge, or `None` until every edge has reported its own.
     Online(oneshot::Sender<Option<TerminalSet>>),
-    /// Closes a terminal's connection, and returns whether there was one.
+    /// Closes a terminal's connection, and returns whether there was one. Does nothing, and sends no response, unless
+    /// every edge is live.
     Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<ProposalResult>),
     /// Cancels these pushes for one terminal.
@@ -167,7 +169,7 @@ pub enum Question {
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
     /// Returns each bridge's assigned edge, and the state that the edge has reported.
     Bridges(oneshot::Sender<Vec<BridgePlace>>),
-    /// Returns the edges with best-effort subscribers of this topic, which are not in the tables.
+    /// Returns the edges that have best-effort subscribers of this topic. The tables do not list such subscribers.
     UnlistedSubscribers(AppId, String, oneshot::Sender<Vec<NodeId>>),
     Moves(oneshot::Sender<Moves>),
 }
@@ -190,7 +192,7 @@ pub enum Action {
     /// Resolve the audience of a push on another thread, add it to the command
     /// ([`tables::Tables::with_late_audience`]), and then propose the command.
     ProposeResolved(Token, PushId, Box<CommandBody>),
-    /// Close the link. The edge then resumes on a new one.
+    /// Close the link.
     Close(LinkId),
 }
 

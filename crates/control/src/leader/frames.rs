@@ -87,7 +87,8 @@ impl Leader {
             SessionRequestBody::Unsubscribe(change) => {
                 lanes.unsubscribe(cx, (roster, binds), &mut self.shares, link, request, change)
             }
-            // The edge repeats the request on the new link that it opens after the pause.
+            // Ignore these while delivery is paused. The edge repeats them on the new link that it opens after the
+            // pause.
             SessionRequestBody::Pull { .. }
             | SessionRequestBody::Pulls(_)
             | SessionRequestBody::Retained(_)
@@ -116,7 +117,8 @@ impl Leader {
             }
             SessionRequestBody::Login(ask) => {
                 admission::ask(cx, roster, link, request, *ask, |cx, terminals| {
-                    // The channel is closed at once, because the command is proposed in this turn.
+                    // Dropping the receiver signals that the command is queued. That can happen at once, because the
+                    // command is proposed in this turn.
                     let (proposing, _) = oneshot::channel();
                     let changes = &mut self.withheld.user_changes;
                     changes.begin(cx, roster, &self.handed, self.dispatch.last(), terminals, proposing)

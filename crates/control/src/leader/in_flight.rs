@@ -84,7 +84,7 @@ impl<'a> InFlightPushes<'a> {
             if pending.is_empty() {
                 self.handed.forget(id);
             } else if self.is_known() {
-                // While the pushes in flight are unknown, a periodic task withdraws the push later.
+                // If the pushes in flight are not known yet, a periodic task does this later.
                 self.ask_about(cx, id, &pending);
             }
         }

@@ -2,7 +2,7 @@
 
 use super::Leader;
 
-/// The most entries that a structure may have to be checked, so that tests with many terminals or pushes stay fast.
+/// A structure with more entries than this is not checked, so that tests with many terminals or pushes stay fast.
 const CHECKED_MAX: usize = 2_048;
 
 impl Leader {

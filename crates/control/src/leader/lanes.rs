@@ -1,5 +1,5 @@
-//! Proposes the commands that edges send for the log, and returns the results: publishes, receipts and subscription
-//! changes. Each kind is numbered in its own sequence (lane), so that duplicates and gaps are detected.
+//! Proposes the publishes, receipts and subscription changes that edges send, and returns the results to the edges.
+//! Each kind is numbered in its own sequence (lane), so that duplicates and gaps are detected.
 
 pub(super) mod bundles;
 mod delays;
@@ -44,7 +44,7 @@ pub(super) struct Changed {
     pub(super) no: TerminalNo,
     pub(super) session: SessionId,
     pub(super) index: u64,
-    /// The last push before the change.
+    /// The last push before the change. For a repeated change, the last applied push.
     pub(super) last_push: PushId,
     /// Whether this proposal made the change, rather than repeating an earlier one.
     pub(super) is_new: bool,
@@ -54,7 +54,7 @@ pub(super) struct Changed {
 pub(super) struct Lanes {
     /// The number of subscription changes being committed for each terminal.
     changing: BTreeMap<(AppId, TerminalId), u32>,
-    /// Whether new pushes are refused, so that the log does not block on a full disk.
+    /// Whether new pushes are refused, for example so that the log does not block on a full disk.
     is_refusing: bool,
     pub(super) chosen: Chosen,
     pub(super) parts: parts::Parts,
@@ -265,8 +265,8 @@ impl Lanes {
         }
     }
 
-    /// Charges a publish to its app's rate, and returns `Quota` if the app exceeds that rate or the disk is nearly
-    /// full. A command that only frees space or state is never refused.
+    /// Charges a publish to its app's rate, and returns `Quota` if the app exceeds that rate or `is_refusing` is set. A
+    /// command that only frees space or state is never refused.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
             PublishBody::Push { message, .. }
@@ -277,7 +277,7 @@ impl Lanes {
                 return is_refused.then_some(RefuseReason::Quota);
             }
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
-            // A message over the rate is still relayed, but it needs disk space for the log.
+            // The rate is not checked here, because a message over the rate is still relayed.
             PublishBody::Relay { message, .. } if is_stored(message) || !message.retain => {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
@@ -405,9 +405,9 @@ pub(super) fn published(
         (Some(publisher), _) if topic.is_some() => {
             dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
         }
-        // The leader refused to log this QoS 0 message, because its disk is nearly full. On receiving
-        // `Unavailable`, the edge relays the message itself. Send that response after the earlier pushes, so
-        // that the message cannot overtake them.
+        // The leader refused to log this QoS 0 message, for example because its disk is nearly full. On receiving
+        // `Unavailable`, the edge relays the message itself. Send that response after the earlier pushes, so that the
+        // message cannot overtake them.
         (Some(publisher), &Ok(Applied::Done))
             if refused == Some(RefuseReason::Quota)
                 && cx.tables.has(Feature::LoggedRefusals)
@@ -535,9 +535,9 @@ fn give_up_link(cx: &mut Context, link: LinkId, result: &ProposalResult) {
     cx.out.close(link);
 }
 
-/// Returns the result for a subscription change that was already committed under an earlier leader or link, from the
-/// current session. The change's own command index is unknown, so the current one is used. A message may then arrive
-/// both as retained and as live, but none is missed.
+/// Rebuilds from the current session the result of a subscription change that was committed under an earlier leader or
+/// link. The change's own command index is unknown, so the current one is used. A message may then arrive both as
+/// retained and as live, but none is missed.
 fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<Changed> {
     let no = tables.terminal_no(app, terminal)?;
     Some(Changed {
