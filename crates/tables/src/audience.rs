@@ -6,7 +6,8 @@
 //! app's registered terminals. So the laws of sets hold, and `a and not b` is a minus b.
 //!
 //! # Cost
-//! - From level 9, the leader resolves a [costly](ahead) audience on a snapshot, and apply only confirms the result.
+//! - From level 9, the leader resolves a [costly](ahead) audience on a snapshot. Apply confirms the result, or resolves
+//!   the audience itself if the result is too old or too large for the log.
 //! - A late audience, which is resolved at release instead of at commit, is resolved again for every wave.
 //! - Unless a few ids or aliases narrow it, `users` may read the user of each of the app's terminals, and every change
 //!   of user since the oldest push that it names. All `users` of an expression share these reads.
@@ -156,9 +157,8 @@ fn only_alias(audience: &Audience) -> Option<&String> {
     aliases.first().filter(|_| aliases.len() == 1)
 }
 
-/// Returns the cached terminals of each push in a bundle, or `None` unless the push is for one cached
-/// terminal id or alias. The lookups run in a loop of their own, so that the CPU can overlap their cache
-/// misses.
+/// Returns, for each push in a bundle, its terminals if it is for a single terminal id or alias that is cached. The
+/// lookups run in a loop of their own, so that the CPU can overlap their cache misses.
 pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<TerminalSet>> {
     let (numbers, devices) = (&txn.memory.numbers, txn.memory.devices.read());
     let cached = pushes.iter().map(|(push, message)| match only_id(&push.audience) {
@@ -205,7 +205,7 @@ fn devices_cached(
     let read = |txn: &Txn<'_>| -> Result<TerminalSet, StoreError> {
         let mut all = aliased(txn, app, slice::from_ref(alias))?.into_values().union();
         all.remove_range(TerminalNo::UNREGISTERED_FIRST.0..);
-        // A small set that is built by `collect` needs no allocation for a few terminals, unlike a converted bitmap.
+        // Collect a small set instead of converting the bitmap, because a few collected terminals need no allocation.
         Ok(if all.len() <= SMALL_AUDIENCE_MAX as u64 {
             all.iter().map(TerminalNo).collect()
         } else {
@@ -295,7 +295,8 @@ fn resolve_late(
     Ok(resolved.unwrap_or_default())
 }
 
-/// Refuses an audience that uses a label in a way that would read the label's campaign repeatedly.
+/// Refuses an audience that names a label if it is resolved for every wave, or if the label narrows terminal ids or
+/// aliases. Either would read the label's whole campaign again and again.
 pub(super) fn check_campaigns(
     txn: &mut Txn<'_>,
     app: AppId,

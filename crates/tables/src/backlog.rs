@@ -31,7 +31,7 @@ pub const PURGED_PER_STEP_MAX: u32 = 16 * 1024;
 pub enum Queue {
     /// Pending pushes, by when they expire.
     Expiry,
-    /// A sender's settled pushes, by when they settled.
+    /// A sender's settled pushes, in the order in which they are purged.
     Settled(Sender),
     /// Pushes with a plan, by when their next wave is due.
     Release,

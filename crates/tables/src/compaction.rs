@@ -1,4 +1,4 @@
-//! Chooses and runs the RocksDB compactions that would reclaim disk space.
+//! Chooses and runs the RocksDB compactions that reclaim disk space or remove erased data from the files.
 //!
 //! A compaction does not change the contents of the tables, so each member decides for itself, without the
 //! log.
@@ -20,10 +20,10 @@ use super::{
 
 /// The maximum number of bytes that the key and the encoding add to a stored message.
 const MESSAGE_OVERHEAD: u64 = 64;
-/// The maximum number of bytes of live blobs that one compaction moves.
+/// The maximum number of bytes of live blobs that one compaction moves to reclaim space. A full rewrite ignores it.
 const BLOBS_MOVED_MAX: u64 = 1024 * 1024 * 1024;
-/// The name of the file in a database's directory that holds the log index of the last erasure after which all database
-/// files were rewritten. A database that is received from another node has no such file, and is rewritten.
+/// The name of a marker file in the database's directory. It holds the log index of the last erasure after which all
+/// database files were rewritten. A database that comes from another node has no marker, so it is rewritten.
 const REWRITTEN: &str = "REWRITTEN";
 
 /// One bounded compaction.

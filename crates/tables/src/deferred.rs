@@ -114,7 +114,7 @@ pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<
 /// finished and are removed. Otherwise the queue's next turn continues them at the key `rest`.
 pub(crate) fn end_turn(txn: &mut Txn<'_>, id: QueueId, begun: u32, rest: Rest) -> Result<(), StoreError> {
     let key = keys::work_queue(id);
-    // The work may have appended to its own queue.
+    // Read the queue again, because the work may have appended to it.
     let queue = txn.read::<QueueRow>(&key)?.ok_or_else(|| StoreError::damaged(QueueRow::NAME, &key))?;
     let finished = if rest.is_none() { u64::from(begun) } else { 0 };
     let first = queue.first + finished;

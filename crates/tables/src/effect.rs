@@ -46,7 +46,7 @@ pub enum Effect {
     /// [`DIRECT_TARGETS_MAX`]. If best-effort subscribers also receive the push, its audience is a single
     /// terminal, so it has exactly one `DirectPush`. A hint may hold more than fits into one frame.
     Direct(DirectPushes),
-    /// A QoS 0 message was ordered among the pushes. It is not stored, so a rescan cannot find it.
+    /// A QoS 0 message was ordered among the pushes. It is not stored as a push, so a rescan cannot find it.
     Relayed(Box<RelayedMessage>),
     /// A push was recalled. The leader must ask the edges that have it in flight for its outcome.
     Cancelled(PushId),
@@ -65,13 +65,13 @@ pub enum Effect {
     LoginsChanged,
     /// The alias or the tags of these terminals changed.
     AttributesChanged(Vec<TerminalNo>),
-    /// The users of these terminals were signed out, and their connections must be closed.
+    /// A sign-out or sign-in revoked the credentials of these terminals, and their connections must be closed.
     SignedOut(Vec<(AppId, TerminalId)>),
     /// These terminals have opted out of some or all pushes, which their connections may have queued.
     OptedOut(AppId, TerminalSet),
     /// New terminals were registered, which may be connected already.
     Registered(AppId, Vec<NewlyRegistered>),
-    /// The level or the settings of the cluster changed.
+    /// Cluster-wide state changed, such as the level, the settings, the state of ACME or the pauses after a restore.
     AgreementChanged,
     /// Terminals were deleted, and their connections must be closed.
     Deleted {
@@ -88,7 +88,7 @@ pub enum Effect {
 pub struct NewlyRegistered {
     pub id: TerminalId,
     pub no: TerminalNo,
-    /// The terminal's temporary number, if a session under that number has ended.
+    /// The terminal's temporary number, if it had a session. The registration has ended that session.
     pub former: Option<TerminalNo>,
 }
 
@@ -118,15 +118,15 @@ pub struct AcceptedPush {
     pub pending: TerminalSet,
     /// `pending` is known to be the whole audience: no terminal is in another wave or has a final state already.
     pub is_whole_audience: bool,
-    /// The push is for all subscribers of its topic, so best-effort subscriptions (QoS 0 in a non-persistent session)
-    /// receive it too.
+    /// Whether best-effort subscriptions (QoS 0 in a non-persistent session) receive this push or wave too. Only a push
+    /// for all subscribers of its topic reaches them.
     pub reaches_best_effort: bool,
     /// The marked terminals of the audience: see [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: TerminalSet,
     /// Older pushes with the same collapse key may need to be replaced.
     pub collapses: bool,
-    /// For a will, the terminal that left it. It is not stored, so it is `None` in a push that was read from the
-    /// tables.
+    /// For a will, the terminal that left it. The tables do not store this field, so it is `None` in a push that was
+    /// read from them.
     pub will_of: Option<TerminalId>,
 }
 

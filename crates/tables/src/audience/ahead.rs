@@ -1,8 +1,7 @@
 //! Resolves costly audiences ahead of apply, on a snapshot of the leader's tables.
 //!
 //! The result goes into the log, and the push counts as accepted at the time of the snapshot. So apply leaves
-//! out the terminals that were deleted, lost their user or unsubscribed since then. They would have lost the
-//! push if it had really been accepted at that time.
+//! out the terminals that would have lost the push since then, such as those that were deleted or signed out.
 
 use cluster_proto::{
     AppId, Audience, Feature, Message, PushId, PushKind, TerminalSet,
@@ -36,8 +35,8 @@ const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 const LATE_SIZE_MAX: usize = PROPOSAL_LEN_MAX - 64 * 1024;
 /// The cost, in rows, of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
-/// Apply resolves an audience that must read every terminal only if the terminals number at most 1/`PUSHES_PER_STEP` of
-/// an entry's budget, because many pushes share an entry.
+/// An audience that reads every terminal is costly if the terminals number more than 1/`PUSHES_PER_STEP` of an entry's
+/// budget. It may use only that fraction, because many pushes share an entry.
 const PUSHES_PER_STEP: u64 = 16;
 
 impl Tables {
@@ -90,6 +89,7 @@ impl Tables {
     }
 
     /// Resolves the late audience of a push at `now_ms`, and adds it to a command that may release the next wave.
+    /// Returns the command unchanged if the result is too large for the log.
     pub fn with_late_audience(&self, push: PushId, now_ms: u64, body: CommandBody) -> CommandBody {
         let true_ms = self.true_ms(now_ms);
         let resolved = self.or_record_failure(self.scan_all(|snapshot| late(snapshot, push, true_ms)));
@@ -193,8 +193,8 @@ pub(crate) fn resolve_or_confirm(
     }
 }
 
-/// Returns an audience that was resolved ahead, without the terminals that were deleted, lost their user or
-/// unsubscribed since. Returns `None` if it was resolved too long ago to tell.
+/// Returns an audience that was resolved ahead, without the terminals that would have lost the push since then, for
+/// example by a sign-out. Returns `None` if it was resolved too long ago to tell.
 pub(super) fn confirm(
     txn: &mut Txn<'_>,
     about: &ResolveContext<'_>,

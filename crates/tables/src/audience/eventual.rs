@@ -9,8 +9,8 @@ pub(super) fn widened(audience: &Audience) -> Audience {
     bound(audience, true)
 }
 
-/// Returns an upper or a lower bound of what an audience will select. Terminals only ever leave `pending`, and only
-/// ever join the other statuses.
+/// Returns an upper or a lower bound of what an audience will select. Assumes that terminals only leave `pending`, and
+/// only join the other statuses.
 fn bound(audience: &Audience, is_upper: bool) -> Audience {
     let each = |members: &[Audience]| members.iter().map(|member| bound(member, is_upper)).collect();
     let or = |earlier: &[Audience]| Audience::Or(earlier.iter().chain([audience]).cloned().collect());

@@ -103,7 +103,7 @@ fn by_alias(
 #[derive(Clone)]
 struct Given<'a> {
     app: AppId,
-    /// If set, the audience can select only these terminals, so a `users` term need not be evaluated for others.
+    /// If set, `users` terms need to be evaluated only for these terminals, because no others affect the result.
     scope: Option<RoaringBitmap>,
     users: &'a users::Cache,
     /// The topic's subscribers by block. Empty unless the expression mentions the topic.
@@ -133,7 +133,7 @@ enum Plan {
     And(Vec<Self>),
     Or(Vec<Self>),
     Not(Box<Self>),
-    /// The terminals that were seen within this many days.
+    /// The terminals that were seen within this many days, and those with a native address, which cannot connect.
     Seen(u8),
     /// The devices of some users.
     Users(BTreeMap<u16, RoaringBitmap>),
@@ -427,7 +427,7 @@ pub(super) fn not_deleted(
     Ok(left)
 }
 
-/// Returns the sets without their temporary numbers. This is the fast path for a push to a few terminals.
+/// Returns the union of the sets, without temporary numbers.
 fn registered_of(sets: &BTreeMap<u16, RoaringBitmap>) -> RoaringBitmap {
     sets.values().flatten().filter(|no| TerminalNo(*no).is_registered()).collect()
 }

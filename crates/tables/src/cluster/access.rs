@@ -72,8 +72,8 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: AccessChange) -> Result<Applied,
     Ok(Applied::Done)
 }
 
-/// Invalidates the wake addresses and inbox secrets that depend on a signing key that is retired because it has leaked.
-/// A key that merely expires invalidates none.
+/// Invalidates the wake addresses and inbox secrets that depend on a signing key that is no longer trusted. A key that
+/// merely expires invalidates none.
 fn void_wake_addresses(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
     for key in txn.keys(&keys::wake_apps(), usize::MAX)? {
         let mut row: WakeAppRow = txn.read(&key)?.unwrap_or_default();

@@ -77,8 +77,8 @@ impl Tables {
     }
 }
 
-/// Returns up to `limit` audit records, merged by record number from the sections (shelves) of the audit log.
-/// `ordinals` gives the range of records to read from each shelf.
+/// Returns up to `limit` audit records, merged by record number from the lists (shelves) of the audit log. `ordinals`
+/// gives the range of records to read from each shelf.
 fn merged(
     tables: &impl Read,
     app: Option<AppId>,

@@ -47,7 +47,8 @@ impl Tables {
         Some(self.query(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
     }
 
-    /// Returns up to `limit` of the edges that have ever linked, whether they are dead or not.
+    /// Returns up to `limit` of the edges that have linked, whether they are dead or not. A restore or recovery forgets
+    /// all edges.
     pub fn known_edges(&self, limit: usize) -> Vec<NodeId> {
         self.query(|view| view.keys(&keys::edges(), limit))
             .iter()
@@ -55,7 +56,7 @@ impl Tables {
             .collect()
     }
 
-    /// Returns whether any edge has ever linked to this cluster, or was linked when it was restored.
+    /// Returns whether the tables know of any edge, even one that is dead, or missing since a restore or recovery.
     pub fn has_had_edges(&self) -> bool {
         !self.known_edges(1).is_empty() || !self.lost_edges().is_empty()
     }
@@ -87,7 +88,7 @@ pub(crate) fn admit(
     part: &BundlePart,
 ) -> Result<Option<Applied>, StoreError> {
     let key = keys::edge(origin.edge);
-    // This incarnation was never recorded as started. The edge must resume, which records it.
+    // The tables have no record of this edge. The edge must resume, which records its incarnation.
     let Some(mut row) = txn.read::<EdgeRow>(&key)? else { return Ok(Some(Applied::Gap(0))) };
     if origin.incarnation < row.incarnation || (origin.incarnation == row.incarnation && row.ended) {
         return Ok(Some(Applied::IncarnationOver));

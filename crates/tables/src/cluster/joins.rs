@@ -20,13 +20,13 @@ const IDS_SKIPPED_MIN: u64 = 1_000;
 /// 2026-01-01 in Unix seconds. After log entries are lost, node ids derive from the seconds since this time. It is
 /// recent so that the ids stay short, because people type them.
 const CLOCK_FROM_S: u64 = 1_767_225_600;
-/// The seconds from which node ids derive wrap around at this value. That keeps the ids below the ten-digit ids of
+/// The count of seconds since `CLOCK_FROM_S` wraps around at this value. That keeps node ids below the ten-digit ids of
 /// autoscaled edges, whatever the clock reads.
 const CLOCK_PERIOD_S: u64 = 900_000_000;
 
 impl Tables {
-    /// Returns the join tokens, the waiting nodes and the last assigned node id, if the cluster has ever had a join
-    /// token.
+    /// Returns the join tokens, the waiting nodes and the last assigned node id, or `None` if no `JoinChange` has been
+    /// applied yet.
     pub fn joins(&self) -> Option<JoinsRow> {
         self.query(|view| read(view, &keys::joins()))
     }
@@ -123,7 +123,7 @@ fn redeem(txn: &mut Txn<'_>, joins: &mut JoinsRow, asked: Redemption) -> Result<
 }
 
 fn admit(txn: &mut Txn<'_>, joins: &mut JoinsRow, node: NodeId) -> Result<Applied, StoreError> {
-    // Other joins at the same address were abandoned attempts.
+    // Remove the node from the waiting list, along with abandoned attempts to join from the same address.
     if let Some((_, admitted)) = joins.waiting.iter().find(|(id, _)| *id == node).cloned() {
         joins.waiting.retain(|(_, addresses)| addresses.link != admitted.link);
     }
@@ -138,7 +138,8 @@ fn joined_with(tables: &impl Read, key: &Digest) -> Result<Option<(NodeId, Enrol
     Ok(read::<Enrolment>(tables, &keys::enrolment(node))?.map(|enrolment| (node, enrolment)))
 }
 
-/// Returns the first id after `last` that belongs to no member, no edge that has ever linked, and no removed node.
+/// Returns the first id after `last` that belongs to no member, no known edge, and no node that has joined or was
+/// removed.
 fn free_id(txn: &Txn<'_>, last: NodeId, members: &[NodeId]) -> Result<NodeId, StoreError> {
     let mut node = NodeId(last.0 + 1);
     while members.contains(&node)

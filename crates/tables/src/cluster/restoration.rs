@@ -37,7 +37,8 @@ impl Tables {
         })
     }
 
-    /// Returns whether bridges, webhooks, login hooks and key fetches are paused. In a rehearsal, they always are.
+    /// Returns whether traffic to other services, such as bridges, webhooks and login hooks, is paused. In a rehearsal,
+    /// it always is.
     pub fn is_outbound_paused(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as paused.
         !self.query(|view| {
@@ -55,7 +56,7 @@ impl Tables {
         self.restoration().is_some_and(|state| state.is_delivery_paused)
     }
 
-    /// Returns the periods of data that restores and recoveries after a log index have lost, merged into one gap.
+    /// Returns one gap that spans all periods of lost data that were recorded after the log index `index`.
     pub fn gap_after(&self, index: u64) -> Option<Gap> {
         let later = self.query(gaps).into_iter().filter(|gap| index < gap.index);
         later.reduce(|first, last| Gap { from_ms: first.from_ms, ..last })
@@ -77,8 +78,8 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<App
     Ok(Applied::Done)
 }
 
-/// Makes the deadlines of all unfinished fallbacks count from now. Called when receipts may have been lost,
-/// or delivery was paused.
+/// Makes the deadlines of all unfinished fallbacks count from now, so that a pause or lost receipts do not make them
+/// due.
 pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = false;
@@ -100,7 +101,7 @@ pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     }
 }
 
-/// Returns the periods of data that restores and recoveries have lost, oldest first.
+/// Returns the last `GAPS_MAX` periods of lost data, oldest first.
 pub(crate) fn gaps(tables: &impl Read) -> Result<Vec<Gap>, StoreError> {
     Ok(read::<Gaps>(tables, &keys::gaps())?.unwrap_or_default().0)
 }

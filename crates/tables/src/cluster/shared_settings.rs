@@ -17,7 +17,7 @@ impl Tables {
         self.view().shared_settings.clone()
     }
 
-    /// Returns what each node's own configuration sets.
+    /// Returns each node's last report of what its own configuration sets.
     pub fn setting_reports(&self) -> SettingReports {
         self.query(|view| read::<SettingReports>(view, &keys::setting_reports())).unwrap_or_default()
     }

@@ -1,7 +1,7 @@
 //! Stores the keys that sign and verify credentials.
 //!
 //! A key has three phases. Once announced, it verifies. Once installed, it also signs. Once replaced, it only verifies,
-//! until everything that it signed has expired.
+//! until everything that it signed has expired or the key is retired.
 
 use cluster_proto::{
     Feature,
