@@ -1,4 +1,4 @@
-//! The tables hold the replicated state. Only apply changes them, by executing committed log entries.
+//! The tables hold the replicated state, which apply computes by executing committed log entries.
 //!
 //! - [`StateMachine`] applies entries on its own thread, several in each transaction.
 //! - [`Tables`] is the handle through which any thread reads them, at any time.

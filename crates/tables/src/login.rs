@@ -81,8 +81,8 @@ impl Tables {
         })
     }
 
-    /// Returns the password users that one command replaced or removed, or `None` if that record is no longer
-    /// stored. `ordinal` is the value of [`LoginCounts::voided`] after the command.
+    /// Returns the serials of the password users that one command changed or removed, or `None` if that record is no
+    /// longer stored. `ordinal` is the value of [`LoginCounts::voided`] after the command.
     pub fn voided_users(&self, ordinal: u64) -> Option<VoidedUsers> {
         self.query(|view| read(view, &keys::voided_users(ordinal)))
     }
@@ -191,7 +191,7 @@ pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError
     if let Some(mut logins) = txn.read::<Logins>(&keys::logins())? {
         keep_apps(&mut logins, |other| other != app);
         txn.put(keys::logins(), &logins);
-        // The cache is keyed by the change count, which stays the same here.
+        // Clear the cached configuration, because it is keyed by the change count, which stays the same here.
         txn.memory.logins = None;
     }
     Ok(())

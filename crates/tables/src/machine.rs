@@ -176,8 +176,8 @@ impl StateMachine {
         *self.durable.lock()
     }
 
-    /// Writes a checkpoint of the tables into `directory`, which must not exist. Its files never change, and are hard
-    /// links if the directory is on the same file system.
+    /// Writes a checkpoint of the tables into `directory`, which must not exist. Its data files never change, and are
+    /// hard links if the directory is on the same file system.
     pub fn checkpoint(&self, directory: &Path) -> Result<Contents, StoreError> {
         let (db, position) = {
             let view = self.tables.view();
@@ -242,7 +242,7 @@ fn advance(durable: &Mutex<EntryPosition>, to: EntryPosition) -> EntryPosition {
 pub struct Contents {
     /// The last entry that the checkpoint includes.
     pub position: Position,
-    /// The membership that was last passed to apply.
+    /// The encoded Raft membership.
     pub membership: Option<Vec<u8>>,
 }
 

@@ -187,7 +187,7 @@ fn all<'a, T>(items: &'a [T], holds: impl Fn(&'a T) -> Result<bool, StoreError>)
     Ok(!items.is_empty())
 }
 
-/// Returns how many names [`Erased::redact_provenance`] looks up.
+/// Returns about how many names [`Erased::redact_provenance`] looks up.
 pub(crate) fn count_names(provenance: &Provenance<'_>) -> usize {
     match &provenance.request.audience {
         WrittenAudience::Whole(audience) => aliases(audience).count(),

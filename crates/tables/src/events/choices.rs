@@ -51,7 +51,7 @@ pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Ap
     Ok(Applied::Done)
 }
 
-/// Replaces an app's choice of events, and returns whether the result is within the size limits.
+/// Replaces an app's choice of events, and returns whether the size limits allow the change.
 pub fn set_choice(choices: &mut Choices, app: AppId, choice: Choice, level: Level) -> bool {
     let before = choices.size();
     choices.by_app.retain(|(of, _)| *of != app);

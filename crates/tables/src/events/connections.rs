@@ -29,7 +29,7 @@ impl Tables {
         })
     }
 
-    /// Returns whether a lost edge had connections that have no disconnect event yet.
+    /// Returns whether a lost edge may still have connections that need a disconnect event.
     pub fn lost_connections_due(&self) -> bool {
         self.query(|view| view.any(&keys::lost_incarnations(), keys::prefix_end(&keys::lost_incarnations())))
     }
@@ -48,7 +48,7 @@ pub(crate) fn record(
         }
         Witnessed::Connected { app, epoch, arrival } => {
             match txn.read::<OpenConnection>(&keys::open_connection(app, &terminal))? {
-                // The report is late, and the terminal has connected again since.
+                // This connection or a later one is already recorded.
                 Some(open) if open.epoch >= epoch => return Ok(Applied::Done),
                 Some(open) => {
                     let is_lost = txn.get(&keys::lost_incarnation(open.edge, open.incarnation))?.is_some();
@@ -64,7 +64,7 @@ pub(crate) fn record(
             match (txn.read::<OpenConnection>(&keys::open_connection(app, &terminal))?, epoch) {
                 (Some(open), Some(epoch)) if open.epoch == epoch => close(txn, app, terminal, open, end)?,
                 (None, None) => stream::append(txn, app, terminal, edge, What::Disconnected(end))?,
-                // A later connection was reported before this disconnect.
+                // Write no event: this connection is already closed or forgotten, or another one is open.
                 _ => {}
             }
         }

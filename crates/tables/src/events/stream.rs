@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// The most bytes of events that one command removes, because it must read what it removes.
+/// A purge stops once it has removed this many bytes of events, because it must read what it removes.
 const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
 /// Reading this many bytes of an event is charged to the budget as one row. Apply depends on this.
 const BYTES_PER_ROW: usize = 2_048;
@@ -35,7 +35,7 @@ const BYTES_PER_ROW: usize = 2_048;
 pub struct EventPage {
     /// The events with their ids, oldest first.
     pub events: Vec<(u64, Event)>,
-    /// Whether events between the cursor and this page were removed, or may have been lost.
+    /// Whether events between the cursor and this page were purged, or may have been lost.
     pub has_missed: bool,
     /// The period whose events a restore or recovery has lost between the cursor and this page. Several
     /// periods are merged into one.
@@ -236,8 +236,8 @@ pub(crate) fn purge(
             },
         )?;
         if is_empty {
-            // No event is left, so reset the count even if it disagrees. The removal of an app deletes rows
-            // without counting.
+            // No event is left, so reset the count. It may be too high, because the removal of an app deletes events
+            // without updating it.
             (count.removed, count.bytes) = (count.last, 0);
         }
         removed.into_iter().for_each(|key| txn.delete(key));

@@ -1,5 +1,5 @@
 //! Processes the fallback deadlines of each app, earliest first. A deadline records its progress, so that a large
-//! audience takes many small log entries, and each terminal is decided once.
+//! audience can be spread over many small log entries.
 
 use cluster_proto::{
     AppId, TerminalNo, TerminalSet,
@@ -97,8 +97,8 @@ fn take(
     let due_ms = keys::time_of(&key).ok_or_else(|| StoreError::damaged("deadline key", &key))?;
     let deadline = txn.read::<DeadlineRow>(&key)?;
     let app = if app.is_some() { app } else { timers::owner(txn, Queue::Fallback, &key)? };
-    // The app is unknown if the push is purged and the index of timers by app is still being built. The
-    // timer's index row is then left behind, until that app's deadlines are next processed.
+    // The app is unknown if the push is purged and the index of timers by app is still being built. The timer's index
+    // row then stays until the deadlines of the push's app are next processed.
     txn.delete_timer(app.unwrap_or(timers::NO_APP), key);
     deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }

@@ -95,7 +95,7 @@ fn is_released(push: &PushSets) -> bool {
     push.row.release.is_none_or(|release| release.phase == ReleasePhase::Done)
 }
 
-/// Returns whether [`begin`] would hold anything. May read every push that has a fallback.
+/// Returns whether there is an unfinished fallback for [`begin`] to hold. May read every push that has a fallback.
 pub(crate) fn is_needed(txn: &Txn<'_>) -> Result<bool, StoreError> {
     for key in txn.keys(&keys::has_fallbacks(), usize::MAX)? {
         if let Some(push) = keys::push_of(&key)
@@ -107,7 +107,7 @@ pub(crate) fn is_needed(txn: &Txn<'_>) -> Result<bool, StoreError> {
     Ok(false)
 }
 
-/// Starts holding the unfinished fallbacks of all existing pushes, as deferred work.
+/// Starts holding the unfinished fallbacks of all existing pushes, as deferred work. Does nothing below level 9.
 pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if !txn.has(Feature::FallbackControl) || !txn.agreed.has_fallbacks {
         return Ok(());
@@ -136,7 +136,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, upto: PushId, cursor: &Key) -> Result<Rest
             return Ok(Some(key));
         }
         txn.budget.charge(ROWS_PER_ITEM);
-        // Reopening the deadline of a small push may write a row for each terminal.
+        // Charge the writes too, because reopening the deadline of a small push may write a row for each terminal.
         txn.charged(|txn| reopen(txn, key))?;
     }
     Ok(rest)

@@ -62,7 +62,8 @@ pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, names: BTreeSet<String>) -
     }
 }
 
-/// Returns how many users a push names, or `None` if its fallback is per terminal.
+/// Returns how many users a push names, or `None` if its fallback is per terminal. The count becomes 0 if the push
+/// expires while its release is held.
 pub(super) fn count(tables: &impl Read, push: PushId) -> Result<Option<u32>, StoreError> {
     read(tables, &keys::fallback_per_user(push))
 }
@@ -74,7 +75,7 @@ pub(super) fn split_off(numbers: &mut RoaringBitmap) -> RoaringBitmap {
     named
 }
 
-/// Returns the names for which these numbers stand.
+/// Returns the names for which these numbers stand, except those of erased users.
 pub(super) fn of(
     tables: &impl Read,
     push: &PushSets,

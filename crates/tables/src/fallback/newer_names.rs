@@ -77,9 +77,7 @@ fn is_replaced_while_waiting(txn: &Txn<'_>, push: &PushSets) -> Result<bool, Sto
     PushSets::open_by_own_id(txn, id)?.map_or(Ok(false), |newer| is_for_same_users(txn, push, &newer))
 }
 
-/// Returns whether the fallback of the push `id` replaces that of `older` for the users that both name. The
-/// push `id` must be fully released, and no earlier than `older`. It must not be recalled or discarded, and
-/// neither push may have a local time.
+/// Returns whether the fallback of the push `id` replaces that of `older` for the users that both name.
 fn takes_place(txn: &Txn<'_>, older: &PushSets, id: PushId) -> Result<bool, StoreError> {
     let Some(newer) = PushSets::open_by_own_id(txn, id)? else { return Ok(false) };
     Ok(newer.row.release.is_none_or(|release| release.phase == ReleasePhase::Done)

@@ -79,7 +79,7 @@ pub(super) fn postpone(
         let Some(hours) = quiet_hours.or(defaults.quiet_hours).filter(|hours| !hours.is_off()) else {
             continue;
         };
-        // A user without a device has no push to catch up on, so `wait` is not added.
+        // This candidate is a name, not a device that needs time to receive the push, so `wait` is not added.
         let left =
             clock(&time_zone.unwrap_or(defaults.time_zone)).map_or(Some(1), |now| hours.minutes_left(now));
         if let Some(minutes) = left {

@@ -30,7 +30,7 @@ impl Selection<'_> {
     ///
     /// - The push is recalled, or is about to be because its release has halted.
     /// - Its app is deleted, or its fallback was discarded.
-    /// - It expired before its first wave, unless named users or missed time zones have a deadline.
+    /// - The push expired before its first wave, unless named users or missed time zones have a deadline.
     pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
         let is_stopped = match self.push.row.release {
             Some(release) if matches!(release.phase, ReleasePhase::Halted(_)) => true,
@@ -45,8 +45,8 @@ impl Selection<'_> {
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
-    /// Returns whether a push that has no wave yet has missed its local time in some zone. Without waves,
-    /// only missed zones and terminals over their quota create deadlines, and the latter create exactly one.
+    /// Returns whether a push that has no wave yet has had a deadline besides the one for terminals over their quota.
+    /// Missed time zones and named users create such deadlines.
     fn has_missed_zones(&self) -> bool {
         self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }

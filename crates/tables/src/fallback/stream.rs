@@ -2,7 +2,7 @@
 //!
 //! It stores only *batches*, which are sets of terminal numbers. Ids and aliases are looked up when the
 //! stream is read. Receipts, recalls, opt-outs, logouts and deletions since the deadline also take effect
-//! then. A batch is purged with its push, and a push is kept until the webhook has accepted all its batches.
+//! then. A batch is purged with its push, and an unposted batch delays that purge (see `blocks_purge`).
 //!
 //! If the app has a budget of items per period, items can be read only after a log entry has charged them to
 //! the budget. So a new leader neither exceeds the budget nor charges an item twice when it posts it again.
@@ -48,7 +48,7 @@ pub struct HandOver {
     pub alias: Option<String>,
     /// The user's profile. Set only if the push's fallback is per user and the item has an alias.
     pub user_profile: Option<Profile>,
-    /// The terminal's state when it was handed over.
+    /// The terminal's state when it was handed over, or `Dropped(Offline)` for a user who was handed over by name.
     pub state: State,
     /// When it was handed over, in log time.
     pub at_ms: u64,
@@ -60,7 +60,7 @@ pub struct HandOver {
 pub struct HandOverPage {
     /// The items. May be empty even before the end of the stream.
     pub items: Vec<HandOver>,
-    /// Where the next page begins. At the end of the stream, this is where the page began.
+    /// Where the next page begins. If there was nothing to read, this is where this page began.
     pub next: StreamCursor,
 }
 
@@ -269,7 +269,7 @@ pub(crate) fn blocks_purge(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreErr
     Ok(row.open_deadlines > 0 || last_unposted(txn, push.row.app, &row)?.is_some_and(waits))
 }
 
-/// Returns a push's newest batch, if the webhook has yet to accept it.
+/// Returns a push's newest batch, unless it is known to be posted or discarded, or the app has no webhook.
 pub(super) fn last_unposted(
     txn: &Txn<'_>,
     app: AppId,
@@ -281,7 +281,7 @@ pub(super) fn last_unposted(
     }
 }
 
-/// Removes the rows of a purged push, and returns about how many there were.
+/// Removes the fallback rows of a purged push, and returns about how many there were.
 pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let Some(row) = deadlines::row(txn, push.id)? else { return Ok(0) };
     if row.open_deadlines > 0 {

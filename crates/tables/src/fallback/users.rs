@@ -226,9 +226,9 @@ impl Users {
         Ok(())
     }
 
-    /// Leaves one candidate of each user in `by_state`, and records those users as handed over. A candidate
-    /// that is a name has had no release, so it gets its variant here and counts towards the frequency caps.
-    /// It is removed if it is held out or capped.
+    /// Leaves at most one candidate of each user in `by_state`, and records those users as handed over. A candidate
+    /// that is a name has had no release, so it gets its variant here and counts towards the frequency caps. It is
+    /// removed if it is held out or capped.
     pub(super) fn admit(
         self,
         txn: &mut Txn<'_>,
@@ -287,7 +287,7 @@ fn decide_unreleased(
     Ok(())
 }
 
-/// Returns whether a user is handed over by name, because no device can stand for the user.
+/// Returns whether a user is handed over by name: no device can stand for the user, and the user has not opted out.
 fn needs_name(
     tables: &impl Read,
     selection: &Selection<'_>,
@@ -335,7 +335,7 @@ pub(super) fn to_post(
     if names::count(tables, push.id)?.is_none() {
         return Ok(all);
     }
-    // A user who has left the terminal since the deadline is still unreached.
+    // Named users are posted without a device. So are users who have left their terminal since it was handed over.
     let mut without_device = names::of(tables, push, &named)?;
     for (no, former) in Recipients::of(tables, push, terminals)?.departed {
         let is_handed_over =

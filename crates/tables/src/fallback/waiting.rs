@@ -19,12 +19,12 @@ const SEARCHED_MAX: usize = 10_000;
 /// Items that have yet to be posted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitingItems {
-    /// The position of the first item.
+    /// The position at which the count began.
     pub from: StreamCursor,
     /// The first batch that was not counted.
     pub end_batch: u64,
-    /// The number of items. Omits the terminals that the push has reached since, and the pushes that were
-    /// recalled. Still counts the terminals that have opted out or logged out.
+    /// The number of items. Omits the terminals that the push has reached since the hand-over, and the fallbacks that
+    /// have ended, for example by a recall. Still counts the terminals that have opted out or logged out.
     pub items: u64,
     pub has_more: bool,
 }
