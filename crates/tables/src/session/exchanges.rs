@@ -83,8 +83,8 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
             if let Some(row) = before.as_ref().filter(|_| is_sent && txn.agreed.has_quiet_hours) {
                 renumber_held(txn, step.no, row)?;
             }
-            // A logout that removed the push from the terminal may have been applied before this step. Check that now,
-            // because `is_recalled` cannot detect it once the push expires.
+            // If a logout or a report to the inbox came before this step, the exchange continues with PUBREL. Store
+            // that now, because `is_recalled` cannot detect it once the push expires.
             let is_taken = txn.has(Feature::SignIns) && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { begun };
             if let Some(row) = &before {
@@ -132,8 +132,9 @@ fn settle_late_begin(
     Ok(())
 }
 
-/// Returns whether a logout has removed the push from this terminal, or the terminal has reported it to the inbox as
-/// received.
+/// Returns whether the push has settled as sent for this terminal, as after a logout, or a deferred sign-out will
+/// settle it. If the cluster uses wakes, a delivered push counts too, because the terminal may have fetched it from the
+/// inbox.
 fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
     if push.is_retained() {
         return Ok(false);
@@ -146,9 +147,8 @@ fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, Sto
     Ok(state == Some(State::Sent) || state == Some(State::Delivered) && txn.agreed.has_wakes)
 }
 
-/// Replaces a session's stored QoS 1 deliveries with those that a closed or replaced connection left
-/// unacknowledged. `is_own` means that the new connection already holds the session. Rows that it has written
-/// since are then kept.
+/// Replaces a session's stored QoS 1 deliveries with those that a closed or replaced connection left unacknowledged.
+/// `is_own` means that the new connection already holds the session. Its QoS 2 rows are then not overwritten.
 pub(super) fn replace_unacknowledged(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -173,7 +173,7 @@ pub(super) fn replace_unacknowledged(
         delete(txn, no, *packet_id, row)?;
     }
     for Unacknowledged { packet_id, push, target } in unacknowledged.iter().copied() {
-        // A share's push goes to another member instead, because this member may not return soon.
+        // Skip a share's push. It goes to another member, because this member may not return soon.
         if target == no && !(is_own && row(txn, no, packet_id)?.is_some()) {
             put(txn, no, packet_id, push, target, OutboundStage::Sent)?;
         }
@@ -255,10 +255,10 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
     Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
-/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, so that their PUBLISH is
-/// not resent. This applies to the pushes in `taken`, which a logout has removed or which reached the
-/// terminal another way. From level 9, it also applies to every push that is no longer pending for the
-/// terminal, because a logout does not list those.
+/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, so that their PUBLISH is not
+/// resent. This applies to the pushes in `taken`, which a logout has removed or which reached the terminal another way.
+/// From level 9, it also applies to every push that is no longer pending for the terminal, because a logout lists only
+/// pending pushes.
 pub(crate) fn end_settled(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -352,7 +352,7 @@ fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) 
     Pin { id: row.push, no, packet_id }.remove(txn)
 }
 
-/// Returns the outbound rows of a session with their packet ids, in the order in which they were written.
+/// Returns the outbound rows of a session with their packet ids, sorted by `order`.
 fn rows(tables: &impl Read, no: TerminalNo) -> Result<Vec<(u16, OutboundRow)>, StoreError> {
     let mut rows = Vec::new();
     tables.scan_prefix(&keys::outbounds(no), &mut |key, bytes| {
@@ -390,7 +390,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         let push = PushSets::open(tables, row.push)?;
         let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, PushSets::expires_at_ms)));
         let OutboundRow { push: id, target, stage, .. } = row;
-        // The exchange of a recalled push continues with PUBREL, as if PUBREC had arrived.
+        // The exchange continues with PUBREL, as if PUBREC had arrived, if its push was recalled or settled unsent.
         let recalled = match &push {
             Some(push) if stage.is_begun() => {
                 is_recalled(tables, push, target)? || is_settled_unsent(tables, push, target)?
@@ -403,7 +403,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             OutboundStage::Received => received.push(delivery),
             OutboundStage::Begun | OutboundStage::BegunCopy { .. } => begun.push(delivery),
             OutboundStage::Sent => {
-                // A push that has settled meanwhile, by a receipt or by expiry, is not resent.
+                // A push that has settled meanwhile is not resent.
                 if let Some(push) = push
                     && push.is_pending(tables, target)?
                 {
@@ -460,7 +460,7 @@ pub(super) fn inbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<u16>, St
     tables.keys(&keys::inbounds(no), usize::MAX)?.iter().map(|key| packet_id_of(key)).collect()
 }
 
-/// Returns the result that a QoS 2 PUBLISH got when it first arrived.
+/// Returns the result that a QoS 2 PUBLISH got when it was accepted, if it still waits for its PUBREL.
 pub(crate) fn accepted(tables: &impl Read, exchange: &Inbound) -> Result<Option<InboundRow>, StoreError> {
     read(tables, &keys::inbound(exchange.no, exchange.packet_id))
 }
@@ -518,8 +518,8 @@ pub(super) fn remove(
     Ok(())
 }
 
-/// Returns the pushes of a session's unfinished deliveries that the terminal may have received. Omits those
-/// that it got as a member of a share.
+/// Returns the pushes that a session has handed out to its terminal. Omits retained messages, pushes for shares, and
+/// exchanges that have moved on to PUBREL.
 pub(crate) fn handed_out_to(txn: &Txn<'_>, no: TerminalNo) -> Result<Vec<PushId>, StoreError> {
     let own = rows(txn, no)?.into_iter().filter(|(_, row)| row.target == no && is_handed_out(row));
     Ok(own.map(|(_, row)| row.push).collect())

@@ -37,8 +37,8 @@ use super::{
 };
 use crate::{Refusal, deferred, timers};
 
-/// The [`SessionRow::bind_no`] of a [remnant](ending), a session that has ended and is being removed in steps. Edges
-/// number their connections from 1.
+/// The [`SessionRow::bind_no`] of a [remnant](ending), a session that has ended and is being removed in steps. Imported
+/// sessions have it too. Edges number their connections from 1.
 const NO_CONNECTION: u64 = 0;
 
 fn is_remnant(row: &SessionRow) -> bool {
@@ -59,7 +59,7 @@ pub struct SessionRecord {
     /// The number that the edge gave to the connection.
     pub bind_no: u64,
     pub expiry_s: u32,
-    /// When the connection ended, in log time, or `None` while the session is connected.
+    /// When the session was detached, in log time, or `None` while a connection holds it.
     pub detached_at_ms: Option<u64>,
     /// Whether its connection has a will.
     pub has_will: bool,
@@ -149,12 +149,12 @@ impl Tables {
 pub(crate) struct ExistingSession {
     pub(crate) no: Option<TerminalNo>,
     pub(crate) row: Option<SessionRow>,
-    /// Whether the command's own connection holds the session.
+    /// Whether the command's own connection holds the session, or held it last.
     pub(crate) is_own: bool,
 }
 
-/// Finds the session of the terminal that the connection `holder` belongs to. Refuses an unknown app, a
-/// connection that has been replaced, and a dead incarnation.
+/// Finds the session of the terminal that the connection `holder` belongs to. Refuses an unknown app, a dead
+/// incarnation, and a connection that a later one of the same incarnation has replaced.
 pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSession, Refusal>, StoreError> {
     if app::find(txn, holder.app)?.is_none() {
         return Ok(Err(Refusal::UnknownApp));
@@ -228,7 +228,7 @@ fn resume(
     Ok(())
 }
 
-/// Records that a session's connection has ended, and schedules the session's expiry.
+/// Marks a session as having no connection, and schedules its expiry.
 fn detach(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32) -> Result<(), StoreError> {
     detach_at(txn, no, row, expiry_s, txn.now_ms())
 }

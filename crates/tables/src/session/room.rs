@@ -30,8 +30,8 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
     })
 }
 
-/// Like [`removable`], for sessions that end. From level 8 their backlogs and exchanges count too, because settling one
-/// push may rewrite a whole bundle.
+/// Like [`removable`], for sessions that end. Below level 8, only their subscriptions count. From level 8, their
+/// backlogs count too, because settling one push may rewrite a whole bundle, and so do their outbound exchanges.
 pub(super) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     if !txn.has(Feature::BoundedSessionEnd) {
         return count_within_limit(txn, nos, |no| ([keys::subscriptions(no)], 0));

@@ -36,9 +36,8 @@ pub(crate) fn add(
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => (no, row),
         ExistingSession { no, row, .. } => {
             if let Some(no) = no.filter(|_| row.is_some()) {
-                // The session belongs to another connection, and is too large to end in this entry. One of
-                // the two connections is already gone, and the command that records its end removes its
-                // session in steps.
+                // Refuse if the other connection's session is too large to end in this entry. One of the two
+                // connections is already gone, and the command that records its end removes its session in steps.
                 if ending::needs_steps(txn, no)? {
                     return Ok(Applied::Refused(Refusal::Stale));
                 }

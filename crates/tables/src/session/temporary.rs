@@ -46,7 +46,7 @@ pub(crate) fn end(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<Ende
 }
 
 impl Ended {
-    /// Stores the will under the new number, in a session that ends with the connection.
+    /// Stores the will, if any, under the new number, in a session that ends with the connection.
     pub(crate) fn keep_will(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let Some((holder, will, rules)) = self.will else { return Ok(()) };
         let (no, mut row) = session::create(txn, &holder, 0)?;

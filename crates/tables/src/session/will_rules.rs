@@ -46,7 +46,7 @@ pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Opt
     if permissions.may_publish(&will.message.topic) && !is_locked_out(txn, &logins, app, &own)? {
         return Ok(Some(DueWill { will, terminal: Some(id) }));
     }
-    // Every control node counts the same wills.
+    // Every control node applies this entry, so each of them counts this will.
     metrics::counter!("carillon_wills_refused_total").increment(1);
     tracing::debug!(
         target: "raft_store::tables::session::will_rules",

@@ -174,7 +174,7 @@ pub(crate) fn publish_due(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Resu
     Ok(Applied::Done)
 }
 
-/// Publishes wills as pushes to the subscribers of their topics. A will that a quota keeps from being retained is still
+/// Publishes wills as pushes to the subscribers of their topics. If a quota refuses to retain a will, it is still
 /// published. Returns roughly how many rows were written.
 pub(super) fn publish(
     txn: &mut Txn<'_>,

@@ -105,7 +105,7 @@ struct Accepting<'a> {
     options: &'a BundleOptions,
     /// The publish options of each message, if the bundle is from an edge.
     published: &'a [Option<PublishOptions>],
-    /// The app of the previous push.
+    /// The cached data of the app that was looked up last.
     app: Option<App>,
     /// The entries for the next `Effect::Direct` hint, each with the index of its push in the bundle.
     direct: Vec<(usize, DirectPush)>,
@@ -309,7 +309,7 @@ impl Accepting<'_> {
         self.flush(txn)?;
         match (push.event_of.clone(), self.origin) {
             (Some(terminal), Some(origin)) => accept_push::accept_as_event(txn, origin, terminal, accept),
-            // An event of a terminal can only come from an edge.
+            // Only an edge may ask for a push to be recorded as a terminal's event.
             (Some(_), None) => Ok(Applied::Refused(Refusal::Stale)),
             (None, origin) => match self.token.map(SentBy::new) {
                 Some(sent_by) => {

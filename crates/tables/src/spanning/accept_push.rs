@@ -115,9 +115,9 @@ pub(crate) fn accept_with(
     let is_per_user =
         fallback.is_some() && rules::of(txn, app)?.is_some_and(|rules| rules.is_fallback_per_user);
     let named = is_per_user.then(|| names::in_audience(&push.audience));
-    // Frequency caps are applied when a wave is released. A large audience must then be split over several
-    // waves, which only a localized push can record. A staged push with a category is localized even without
-    // a cap, because one may be set before a later stage.
+    // Frequency caps are applied when a wave is released. A large audience must then be split over several waves, which
+    // only a localized push can record. So a push whose category has a cap is localized. A staged push with a category
+    // is localized even without a cap, because one may be set before a later stage.
     let has_stages = push
         .options
         .release
@@ -289,10 +289,11 @@ pub(super) fn earlier_result(
     }))
 }
 
-/// Returns the result for a QoS 2 PUBLISH that must not be accepted, or `None` for any other. A duplicate gets its
-/// first result again ([MQTT-4.3.3-10]). A PUBLISH from a connection that has lost its session is refused as stale,
-/// because the terminal resends it on its new connection. If that exchange has already finished, the old PUBLISH could
-/// not be recognised as a duplicate.
+/// Returns `None` if a QoS 2 PUBLISH may be accepted, and otherwise its result. A duplicate gets its first result again
+/// ([MQTT-4.3.3-10]).
+///
+/// A PUBLISH from a connection that has lost its session is refused as stale. The terminal resends it on its new
+/// connection, and once that exchange has finished, the old PUBLISH could not be recognised as a duplicate.
 pub(super) fn check_qos2(
     txn: &Txn<'_>,
     origin: Option<&Origin>,

@@ -53,9 +53,8 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));
     }
-    // If the old alias came from a sign-in, the terminal is signed out, even in an app where a change of
-    // alias normally signs nobody out. Otherwise the former user could log in and get the next user's
-    // session.
+    // If the terminal uses sign-ins, a change of its alias signs it out, even in an app where such a change normally
+    // signs nobody out. Otherwise the former user could log in and get the next user's session.
     let ends_sign_in = alias != row.attributes.alias
         && row.attributes.alias.is_some()
         && txn.read::<SignInRow>(&keys::sign_in(no))?.is_some();

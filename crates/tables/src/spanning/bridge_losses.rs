@@ -1,5 +1,4 @@
-//! Counts the messages that bridges lose: those that their edges report, and those that apply drops before an edge sees
-//! them.
+//! Counts the messages that bridges lose: those that their edges report, and those that apply settles undelivered.
 
 use cluster_proto::{
     DropReason, Feature, PushId, State, TerminalId, TerminalNo,
@@ -33,7 +32,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, report: &BridgeReport) -> Result<Applied
     Ok(Applied::Done)
 }
 
-/// Counts the pushes that this entry has settled for a bridge without delivering them.
+/// Counts the pushes that bridges have lost in this entry, because the pushes expired or were dropped.
 pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     let may_be_lost = |kind| {
         State::from_code(kind).filter(|it| matches!(it, State::Sent | State::Expired | State::Dropped(_)))

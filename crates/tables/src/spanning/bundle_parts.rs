@@ -18,7 +18,7 @@ use crate::{
     storage::{error::StoreError, keys, txn::Txn},
 };
 
-/// Accepts a back-end's bundle, which is never divided.
+/// Accepts a back-end's bundle, which is never split over several entries.
 pub(crate) fn accept_call(
     txn: &mut Txn<'_>,
     bundle: &AcceptBundle,
@@ -49,7 +49,7 @@ pub(crate) fn accept(
         refused.set(index.into(), Err(reason));
     }
 
-    // The index of each of these pushes in the edge's bundle. Empty unless some push has a predecessor.
+    // For each push of this part, its index in the edge's bundle. Empty unless some push has a predecessor.
     let places: Vec<u8> = if part.predecessors.is_empty() { Vec::new() } else { indexes.clone().collect() };
     let mut earlier = refusals::Earlier::default();
     let follows_refused = |txn: &Txn<'_>, results: &[Applied]| -> Result<bool, StoreError> {
@@ -85,9 +85,8 @@ pub(crate) fn accept(
     } else if end > before.decided {
         txn.put(keys::bundle_progress(origin.edge), &BundleProgress { decided: end, refused });
     }
-    // An extra `Duplicate` tells the leader that an earlier command has decided some of these messages. The
-    // other results would not show that if this leader has refused those messages itself, and so left them
-    // out.
+    // An extra `Duplicate` tells the leader that an earlier command has accepted or refused some of these messages. If
+    // this leader has refused those messages itself and left them out, no other result shows that.
     if part.from < before.decided {
         results.push(Applied::Duplicate);
     }

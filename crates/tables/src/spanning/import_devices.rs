@@ -32,7 +32,7 @@ struct Change {
     no: Option<TerminalNo>,
     /// The device, without the fields that this import must leave unchanged.
     device: Device,
-    /// The device's address, even if it was removed from `device`.
+    /// The target of the device's wake address, kept even if the address was removed from `device`.
     target: Option<Target>,
     /// The terminal that had this address before the command.
     address_owner: Option<TerminalNo>,
@@ -168,7 +168,8 @@ fn compare(
     let stored = no.map(|no| address_of(txn, no)).transpose()?.flatten();
     let is_updated =
         no.is_some() && last.as_ref().is_some_and(|row| row.has_library) || uses_library(txn, no, is_native)?;
-    // After an update that adds a Carillon library, the device may have registered the address under another id.
+    // Check the address's owner too. After an update that adds a Carillon library, the device may have registered the
+    // address under another id.
     let address_owner =
         target.as_ref().map(|target| txn.read(&keys::wake_target(app, target))).transpose()?.flatten();
     let has_library = is_updated || (address_owner != no && uses_library(txn, address_owner, is_native)?);

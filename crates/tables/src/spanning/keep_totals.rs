@@ -1,5 +1,5 @@
-//! Adds the counts of a purged push to the totals of its campaign. Expired totals are removed whenever totals
-//! for another campaign are created.
+//! Adds the counts of a purged push to the totals of its campaign. Creating totals for a new campaign also removes a
+//! few expired ones.
 
 use cluster_proto::{
     AppId, Feature, PushId,

@@ -38,8 +38,8 @@ pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<
         }
     }
     sign_out::cut_off_pushes(txn, app, &[no], false)?;
-    // `cut_off_pushes` may have deferred these pushes, and deferred work does not end their QoS 2 exchanges.
-    // So settle them and end the exchanges now.
+    // `cut_off_pushes` may have deferred the pushes in `begun`, and deferred work does not end their QoS 2 exchanges.
+    // So settle those that the logout covers, and end their exchanges now.
     let mut taken = Vec::new();
     for id in begun {
         let Some(mut push) = PushSets::open(txn, id)? else { continue };

@@ -11,7 +11,7 @@ use crate::{
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
 };
 
-/// Counters skip at least this much if the clock is wrong.
+/// Counters skip at least this much if the clock cannot be trusted, or is not clearly ahead of them.
 const SKIPPED_MIN: u64 = 1 << 32;
 /// A clock that reads less than this, a day in 2020, has not been set.
 const PLAUSIBLE_FROM_MS: u64 = 1_600_000_000_000;
@@ -64,12 +64,12 @@ pub(super) fn skip_numbers(head: &mut Head, lost: LostPeriod) {
     head.last_registered += (TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered) / TERMINALS_SKIPPED_OF;
 }
 
-/// Returns a new value for `counter` that no lost entry can have reached: the microseconds since 1970, plus a multiple
-/// of [`SKIPPED_MIN`] if the clock cannot be trusted.
+/// Returns a new value for `counter` that no lost entry can have reached: the microseconds since 1970. A multiple of
+/// [`SKIPPED_MIN`] is added if the clock cannot be trusted, or is not clearly ahead of the counter.
 ///
-/// No counter advances as fast as once per microsecond. So neither the old cluster nor an earlier successor
-/// has reached that value, unless its counter started ahead of the clock. The value stays below 2⁵³, so that
-/// every JSON parser reads it exactly.
+/// No counter advances as fast as once per microsecond. So neither the old cluster nor an earlier successor has reached
+/// that value, unless its counter started ahead of the clock. The value stays below 2⁵³, so that every JSON parser
+/// reads it exactly.
 pub(super) fn beyond(counter: u64, LostPeriod { from_ms, wall_ms }: LostPeriod) -> u64 {
     let wall_us = wall_ms * 1_000;
     let is_clock_plausible = wall_ms >= PLAUSIBLE_FROM_MS.max(from_ms);

@@ -67,8 +67,8 @@ fn merge_tags(
     Ok(Ok(()))
 }
 
-/// Returns the attributes to which a registration is applied. If it changes the terminal's user, the previous
-/// user's attributes are left out.
+/// Returns the attributes to which a registration is applied: `earlier`, or else the stored ones. If the registration
+/// changes the terminal's user, the tags from the previous user's sign-in are left out.
 fn inherited(
     txn: &Txn<'_>,
     app: AppId,

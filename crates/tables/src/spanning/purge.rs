@@ -39,8 +39,8 @@ const PAGE_LEN: usize = 128;
 /// [`Step::items`]. Apply depends on this.
 const ROWS_PER_ITEM: usize = 16;
 
-/// Purges about `limit` of the pushes from `sender` that settled before `settled_before_ms`, oldest first. Those in one
-/// bundle are purged together.
+/// Purges about `limit` of the pushes from `sender` that settled before `settled_before_ms`, oldest first. The due
+/// pushes of one bundle are purged together.
 pub(crate) fn pushes(
     txn: &mut Txn<'_>,
     sender: Sender,
@@ -210,7 +210,8 @@ impl Step {
     }
 }
 
-/// Removes a settled push that has rows of its own. Returns how many sets and waves it had.
+/// Removes a settled push that has rows of its own. Returns roughly how many rows were deleted, apart from the few that
+/// every push has.
 fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let PushSets { id, ref row, .. } = *push;
     remove_indexes(txn, row.app, id, row.idempotency.as_deref())?;

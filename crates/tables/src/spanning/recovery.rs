@@ -41,7 +41,7 @@ pub struct Plan {
     pub replaces: bool,
     /// The new cluster delivers nothing until it is resumed.
     pub holds: bool,
-    /// The new cluster does not pause outbound traffic, whatever the command has found.
+    /// The new cluster does not pause outbound traffic, unless it is a rehearsal.
     pub never_pauses: bool,
     /// Pushes whose release has come due are sent instead of held, and fallbacks are not held either.
     pub sends_overdue: bool,
@@ -138,8 +138,8 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     // Drains and lost edges concern the nodes of the old cluster.
     txn.delete(keys::lost_edges());
     txn.delete(keys::orders());
-    // Record the old edges as missing, because they are expected to connect. The old voters are not expected,
-    // because they are replaced. A rehearsal expects no edges, because it must not get those of production.
+    // Record the old edges as missing, because they are expected to connect. Skip the edges on old voters, because
+    // those nodes are replaced. A rehearsal expects no edges, because it must not get those of production.
     let is_expected =
         |edge: &NodeId| !new.plan.is_rehearsal && new.old.voters.iter().all(|(id, _)| id != edge);
     for edge in linked.into_iter().filter(is_expected) {
@@ -157,7 +157,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
 fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<(), StoreError> {
     let Some(key) = &plan.new_key else { return Ok(()) };
     if plan.is_rehearsal {
-        // Otherwise an administrator of the rehearsal could obtain production's keys by taking a backup.
+        // Erase production's keys. An administrator of the rehearsal could otherwise obtain them from a backup.
         signing::erase_secrets(txn)?;
         signing::install_key(txn, &key.clone().for_rehearsal())?;
     } else if was_rehearsal {
@@ -217,7 +217,7 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
     Ok(())
 }
 
-/// Treats all edges as lost, and returns those that were linked. Deletes their rows, so that
+/// Treats all edges as lost, and returns those that were not dead yet. Deletes their rows, so that
 /// `edge_incarnations::started` makes each edge begin a new incarnation when it connects.
 fn end_edges(txn: &mut Txn<'_>) -> Result<Vec<NodeId>, StoreError> {
     // Finish deferred work first, because it may name an edge whose id the successor uses again.

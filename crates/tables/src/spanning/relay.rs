@@ -10,8 +10,8 @@ use crate::{
     storage::{error::StoreError, txn::Txn},
 };
 
-/// Tells the leader to relay a message. The message uses up a push id, which orders it among the pushes. It
-/// is stored only if it has the RETAIN flag. If a quota refuses to store it, it is still relayed.
+/// Tells the leader to relay a message. The message uses up a push id, which orders it among the pushes. If it has the
+/// RETAIN flag, it is also retained. If a quota refuses that, it is still relayed.
 pub(crate) fn relay(
     txn: &mut Txn<'_>,
     publisher: TerminalId,

@@ -128,7 +128,7 @@ fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
     let (found, last) = next_pushes(txn, app, after, limit)?;
     for (push, _) in found.into_iter().filter(|(_, settled_at_ms)| settled_at_ms.is_none()) {
         let Some(mut sets) = PushSets::open(txn, push)? else { continue };
-        // The push may still be waiting for its late audience.
+        // Delete the audience filter, because the push may still be waiting for its late audience.
         audience_filter::forget(txn, &sets)?;
         let pending = sets.in_state(txn, State::Pending)?;
         sets.settle(txn, &pending, State::Dropped(DropReason::TerminalDeleted))?;

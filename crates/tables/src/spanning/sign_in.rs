@@ -145,11 +145,11 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
     Ok(Applied::SignedIn { no, issued_at, previous: None, taken: 0 })
 }
 
-/// Ends the deliveries and the access of a terminal whose alias has just changed, and returns how many pushes
-/// were settled. A terminal that never had a user keeps its quiet hours and its pushes by tag or id. Its
-/// anonymous user is taken to be the one who now signs in.
+/// Ends the deliveries and the access of a terminal after a sign-in or sign-out, and returns how many pushes were
+/// settled at once. A terminal that never had a user keeps its quiet hours and its pushes by tag or id, because a first
+/// sign-in is taken to come from the person who already used it.
 fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, StoreError> {
-    // A second sign-out by `finish_command` would revoke the new credential.
+    // Keep `finish_command` from signing the terminal out again, which would revoke the new credential.
     txn.users_left.clear();
     let had_user = txn.get(&keys::logged_out_at(no))?.is_some();
     if had_user {

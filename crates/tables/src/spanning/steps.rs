@@ -23,11 +23,11 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// One turn of a queue may use at most 1/`TURNS_PER_STEP` of a log entry's budget.
+/// The budget of a queue's turn is at most 1/`TURNS_PER_STEP` of a log entry's budget.
 const TURNS_PER_STEP: u32 = 2;
 /// Consecutive `Work::Settle` items are processed together until they have this many terminals.
 const TERMINALS_TOGETHER: u64 = 256;
-/// The cost of reading an item, and of looking up what one of its terminals is owed.
+/// The cost in rows of reading an item. Looking up what one of its terminals is owed costs the same.
 const ROWS_PER_ITEM: usize = 2;
 
 /// Applies `ContinueDeferred`.
@@ -56,7 +56,7 @@ pub(super) fn run(txn: &mut Txn<'_>) -> Result<TerminalSet, StoreError> {
 /// Returns the first item of a queue, or a run of `Work::Settle` items, and the number of terminals in that run.
 fn next_items(txn: &Txn<'_>, queue: &QueueRow) -> Result<(Vec<WorkRow>, u64), StoreError> {
     let (mut items, mut terminals) = (Vec::new(), 0);
-    // Once a cursor exists, take exactly the items that it was made for.
+    // If work on some items has begun, take exactly those again, because the queue's cursor refers to them.
     let end = if queue.begun > 0 { queue.first + u64::from(queue.begun) } else { queue.end };
     for ordinal in queue.first..end {
         let item = deferred::item(txn, queue.id, ordinal)?;
