@@ -10,7 +10,7 @@ use roaring::RoaringBitmap;
 use super::{collapse_keys::Keyed, full, owed_count, resolved::Resolved, waves::Waves};
 use crate::storage::{blocks::Reported, error::StoreError, full_backlogs::Overflow, keys, txn::Txn};
 
-/// The state of a terminal whose backlog is full when the push is accepted.
+/// The state of a terminal whose backlog is full when it enters the push's audience.
 pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
 
 /// The properties of a small push from which the keys of its index rows are built.
@@ -25,7 +25,7 @@ pub(crate) struct SmallIndex<'a> {
     pub(crate) waves: &'a Waves,
 }
 
-/// Builds the targets of a new push and their index rows. Terminals over their quota settle at once.
+/// Builds a push's targets from its audience, and writes their index rows. Terminals over their quota settle at once.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -20,9 +20,8 @@ use crate::{
     },
 };
 
-/// Up to this many rows are always deleted at once, without charging the budget. For so few terminals,
-/// another control node may take the path in `prefetch`, which deletes the rows at once, and both nodes must
-/// get the same result. Apply depends on this.
+/// Up to this many rows are always deleted at once, without charging the budget. The fast path in `prefetch` does the
+/// same, and a control node must get the same result whether or not it takes that path. Apply depends on this.
 pub(super) const AT_ONCE_MAX: u64 = 32;
 
 /// The owed rows of one push in one block: the terminals, grouped by the push or wave id in their rows' keys.

@@ -48,7 +48,7 @@ pub struct ReleaseRecord {
 }
 
 impl Tables {
-    /// Returns a push and its status. For the id of a wave, the message and the expiry are that wave's.
+    /// Returns a push's record. For the id of a wave, the message and the expiry are that wave's.
     pub fn push(&self, push: PushId) -> Option<PushRecord> {
         self.query(|view| {
             let Some(push) = PushSets::open(view, push)? else { return Ok(None) };
@@ -66,7 +66,7 @@ impl Tables {
         self.query_push(push, |_, push| Ok(push.row.options.urgent)).unwrap_or(false)
     }
 
-    /// Returns the app and the own id of a push, which may be named by the id of one of its waves.
+    /// Returns a push's app and id. For the id of a wave, returns the id of the wave's push.
     pub fn app_and_own_id(&self, push: PushId) -> Option<(AppId, PushId)> {
         self.query_push(push, |_, push| Ok((push.row.app, push.id)))
     }
@@ -125,7 +125,7 @@ impl Tables {
 }
 
 pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> PushRecord {
-    // A push that has waves only because it is localized reports no release once its waves are out.
+    // A push without a plan may still have waves, as a localized one does. It reports no release once they are out.
     let is_immediate = row.options.release == Some(ReleasePlan::IMMEDIATE);
     let release = row.release.filter(|release| !is_immediate || release.phase != ReleasePhase::Done);
     PushRecord {

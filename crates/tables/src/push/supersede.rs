@@ -33,8 +33,8 @@ const RELEASE_LIMIT: u64 = 16 * 1024;
 /// The index entry of a broad push counts as this many entries against a search's limit. Apply depends on this.
 const BROAD_COST: u64 = 512;
 
-/// Starts ending the fallbacks of older pushes with `newer`'s collapse key, for `terminals`. Must be called
-/// when `newer` is released to them under the id `wave`, unless it is only for online terminals.
+/// Starts ending the fallbacks of older pushes with `newer`'s collapse key, for `terminals`. `wave` is the id under
+/// which `newer` is released to them. Must not be called for a push that is only for online terminals.
 pub(super) fn start(
     txn: &mut Txn<'_>,
     newer: &PushSets,

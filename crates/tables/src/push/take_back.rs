@@ -36,7 +36,8 @@ impl Tables {
     pub fn next_taken_back(&self, after: PushId) -> Option<PushId> {
         self.query(|view| {
             let all = keys::all_taken_back();
-            // Only a scan from the prefix remembers its first row, so that later scans skip tombstones.
+            // Start the first scan at the bare prefix. Only then does the store remember the first row that it finds,
+            // which lets later scans skip the tombstones before that row.
             let from = if after.0 == 0 { all.clone() } else { keys::prefix_end(&keys::taken_back_of(after)) };
             let mut next = None;
             view.scan(&from, keys::prefix_end(&all), &mut |key, _| {

@@ -161,7 +161,7 @@ impl<'a> Texts<'a> {
     }
 }
 
-/// Returns, for each of `languages`, the terminals that should read it. That includes the terminals whose own
+/// Returns, for each of `languages`, those of `terminals` that get its text. That includes the terminals whose own
 /// language has no text, but has this one as its [substitute](substitutes).
 fn readers(
     tables: &impl Read,

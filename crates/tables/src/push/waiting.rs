@@ -109,7 +109,8 @@ pub(crate) fn is_replacement(txn: &Txn<'_>, push: &AcceptPush) -> Result<bool, S
     Ok(false)
 }
 
-/// Takes a due push out of the queue of releases if it must go on waiting, and returns whether it must.
+/// If a due push waits for a user, and has expired or the user still has no terminal, takes it out of the release
+/// queue. Returns whether it did.
 pub(super) fn park(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
     let Some(user) = awaited_user(txn, push)? else { return Ok(false) };
     let must_wait = push.row.expires_at_ms <= txn.now_ms() || !has_device(txn, push.row.app, &user)?;
@@ -119,7 +120,7 @@ pub(super) fn park(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, Store
     Ok(must_wait)
 }
 
-/// Returns whether a push is due, and waits for its user to get a terminal.
+/// Returns whether a push's release is due, but the push is still waiting in its user's list, without an audience.
 pub(crate) fn is_parked(txn: &Txn<'_>, push: &PushSets) -> Result<bool, StoreError> {
     let is_due =
         push.row.release.is_some_and(|it| it.phase == ReleasePhase::Waiting && it.due_ms <= txn.now_ms());
@@ -139,9 +140,9 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreErro
     Ok(())
 }
 
-/// Returns whether a push that waited for the user is back in the release queue. That happens if its release
-/// did not fit into the entry that gave the user a terminal. A newer push must then wait too, or it would
-/// overtake the older push and fail to replace it.
+/// Returns whether a push in the user's list is due and still in the release queue, for example because its release did
+/// not fit into the entry that gave the user a terminal. A newer push must then wait too, or it would overtake the
+/// older push and fail to replace it.
 fn has_unreleased(txn: &Txn<'_>, app: AppId, user: &str) -> Result<bool, StoreError> {
     for id in list(txn, app, user)?.into_iter().rev() {
         let release = PushSets::open(txn, id)?.filter(lacks_audience).and_then(|push| push.row.release);

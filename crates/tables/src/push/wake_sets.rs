@@ -16,11 +16,11 @@ use crate::storage::{
     value::decode_set,
 };
 
-/// The kind of such a set.
+/// Names one of a push's sets. Each variant's comment says what holds for the members of that set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WakeSet {
-    /// The terminal's latest wake attempt may have carried the message. If the push service clearly refuses it, the
-    /// terminal is removed again.
+    /// A wake attempt may have carried the message to the terminal. If the push service clearly refuses the attempt,
+    /// the terminal is removed again.
     Claimed,
     /// The terminal's inbox or an earlier wake attempt may have carried the message.
     Exposed,
@@ -39,17 +39,17 @@ pub(crate) enum WakeSet {
     First,
     /// Another device of the terminal's user met the push's `enough` option first.
     Dismissed,
-    /// A connection has ended without acknowledging the push: see [`super::sets::written`].
+    /// The push may have been written to the terminal or share without being acknowledged: see
+    /// [`super::sets::written`].
     Written,
     /// A service accepted the wake for the terminal's native address.
     Native,
     /// The users that were handed over. This set holds user numbers instead of terminal numbers.
     HandedOverUsers,
-    /// The users that the audience names by alias, and that were handed over without a terminal. This set holds their
-    /// stand-in terminal numbers.
+    /// The users that the audience names by alias, and that were handed over without a terminal. This set holds the
+    /// stand-in numbers that `fallback::names` describes.
     HandedOverNames,
-    /// The terminal opened the push with this button. This set exists even for a push without a
-    /// `WakePushRow`.
+    /// The terminal opened the push with this button. Even a push without a `WakePushRow` can have this set.
     Clicked(u8),
 }
 
@@ -173,7 +173,8 @@ pub(crate) fn queue(
     Ok(())
 }
 
-/// Deletes the wake rows of a purged push, and returns how many there were.
+/// Deletes a purged push's wake rows and sets, and returns the number of deleted keys. Does nothing unless the push has
+/// a `WakePushRow`.
 pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usize, StoreError> {
     if row(txn, push)?.is_none() {
         return Ok(0);

@@ -31,7 +31,7 @@ pub(super) struct WaveWriter<'a> {
     pub(super) filter: AudienceFilter,
     pub(super) by_user: ByUser,
     pub(super) localized: Option<&'a LocalizedRow>,
-    /// The push has been dropped for offline terminals.
+    /// The push is only for the terminals that were online when it was accepted.
     pub(super) is_online_only: bool,
 }
 
@@ -45,7 +45,7 @@ impl WaveWriter<'_> {
         Texts { own, variants: &self.by_user.variants }
     }
 
-    /// Drops the terminals of a wave that must not receive it, and returns the others.
+    /// Settles those of `pending` that must not receive the push, and returns the others.
     fn pass(
         &self,
         txn: &mut Txn<'_>,
@@ -56,7 +56,7 @@ impl WaveWriter<'_> {
         self.by_user.pass(txn, sets, pending)
     }
 
-    /// Releases the terminals that are pending in a slice, if there are any.
+    /// Releases the push to the terminals of `slice` for which it is pending, if there are any.
     pub(super) fn release(
         &self,
         txn: &mut Txn<'_>,

@@ -28,7 +28,7 @@ pub(super) struct Schedule<'a> {
     pub(super) local: &'a LocalTime,
     pub(super) ttl_ms: u64,
     pub(super) pace: &'a Pace,
-    /// A pace releases at least this many terminals at a time, which bounds the number of waves.
+    /// A lower limit on the size of paced waves, which bounds their number. `rows_max` can still cut a wave short.
     pub(super) size_min: u64,
     /// How many rows of the terminal-to-user index a wave may read. `None` if the push has neither variants
     /// nor frequency caps.
@@ -47,7 +47,7 @@ pub(super) struct Step {
 }
 
 struct Found {
-    /// The terminals in each group of zones whose time has come.
+    /// For each group of zones that has begun, the unreleased pending terminals that were found in it.
     by_group: Vec<RoaringBitmap>,
     /// Whether `by_group` is known to hold all unreleased pending terminals.
     is_everybody: bool,
@@ -145,7 +145,7 @@ impl Schedule<'_> {
     ) -> Result<Found, StoreError> {
         let left = members::unreleased(txn, push.id, &push.all_in_state(txn, State::Pending)?)?;
         let counted = match self.pace {
-            // This pace needs the full size of each group, including the terminals that are already released.
+            // A release over a period needs each group's full size, including the terminals that are already released.
             Pace::Over(_) => push.audience(txn)?,
             _ => left.clone(),
         };

@@ -45,7 +45,7 @@ pub(super) fn count(counts: &mut DayRow, kind: u8, note: &Note) {
     }
 }
 
-/// Adds the counts of one entry to those of the current day.
+/// Adds `more` to the app's counts for the current day. Starting a new day deletes the days beyond `DAYS_MAX`.
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, more: DayRow) -> Result<(), StoreError> {
     if !txn.has(Feature::Totals) || more == DayRow::default() {
         return Ok(());

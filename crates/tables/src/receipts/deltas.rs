@@ -39,7 +39,7 @@ pub(super) const BLOCKS_PER_DELTA: u32 = 32;
 /// The encoded size in bytes of a set of four terminals in one block.
 const FEW_BODY_LEN_MAX: usize = 24;
 
-/// The limit on the bytes that one command purges, because it must read the rows that it deletes.
+/// One command stops purging once it has deleted this many bytes, because it must read the rows that it deletes.
 const PURGE_LEN_MAX: u64 = 8 * 1024 * 1024;
 
 impl Tables {
@@ -246,7 +246,8 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), 
     Ok(())
 }
 
-/// Deletes up to `limit` of the oldest rows of streams that start before `before_ms` or exceed `bytes_max`.
+/// Deletes each stream's oldest rows while the stream starts before `before_ms` or exceeds `bytes_max`. Deletes at most
+/// `limit` rows in total.
 pub(crate) fn purge(
     txn: &mut Txn<'_>,
     before_ms: u64,

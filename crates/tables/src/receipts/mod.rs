@@ -1,7 +1,7 @@
 //! Records receipts, and streams them to back-ends.
 //!
-//! Receipts come from edges (`witnessed`) and from applications (`reported`). They are stored as `deltas`, and
-//! read as one `stream` per app by API callers and `webhooks`.
+//! Delivery receipts (`witnessed`) and application receipts (`reported`) are stored as `deltas`. API callers and
+//! `webhooks` read them as one `stream` per app.
 
 mod days;
 pub(super) mod deltas;

@@ -107,7 +107,7 @@ fn of_deltas(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
         let (index, part) = keys::receipts_place_of(key).ok_or_else(damaged)?;
         let (at_ms, deltas) = deltas::decode(key, bytes)?;
         let place = StreamCursor::deltas(app, index, part);
-        // Keep the `skip` of `from`: the reader may already have some terminals of the row at the cursor.
+        // Keep `from`, which counts the terminals of its row that the reader already has.
         let place = if page.rows.is_empty() && place.at == from.at { from } else { place };
         let next = StreamCursor::deltas(app, index, part + 1);
         page.rows.push(ReceiptRow { index, at_ms, is_coalesced: false, place, next, deltas });
@@ -125,7 +125,7 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
     let Head { index, at_ms, .. } = head(tables)?;
     let at = |push: PushId, block| StreamCursor::coalescing(app, then, upto, push, block);
     let row = |place: StreamCursor, next, deltas| {
-        // Keep the `skip` of `from`: the reader may already have some terminals of the row at the cursor.
+        // Keep `from`, which counts the terminals of its row that the reader already has.
         let place = if place.at == from.at { from } else { place };
         ReceiptRow { index, at_ms, is_coalesced: true, place, next, deltas }
     };
@@ -165,7 +165,8 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
     Ok(page)
 }
 
-/// Returns the app's pushes among the next [`PUSHES_PER_PAGE`] in `first..=upto`, and the id at which to continue.
+/// Examines up to [`PUSHES_PER_PAGE`] pushes in `first..=upto`. Returns those of the app, and the id at
+/// which to continue.
 fn next_pushes(
     tables: &impl Read,
     app: AppId,

@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// The bytes of the stream after which one call stops. Each row counts as `ROW_LEN_MORE` bytes more than its size.
+/// One call stops after reading this many bytes of the stream. Each row counts as its size plus `ROW_LEN_MORE`.
 const READ_LEN_MAX: usize = 16 * 1024 * 1024;
 const ROW_LEN_MORE: usize = 128;
 
@@ -39,8 +39,8 @@ pub struct Timeline {
 impl Tables {
     /// Returns a page of a push's timeline, from `from` or else from the push's acceptance. Does not delay commits.
     pub fn timeline(&self, push: PushId, from: Option<StreamCursor>) -> Option<Timeline> {
-        // Read the index before taking the snapshot, so that the snapshot has every row below `end`. The next
-        // call reads the later rows.
+        // Compute `end` before taking the snapshot, so that the snapshot has every row below `end`. The next call reads
+        // the later rows.
         let end = self.applied().index + 1;
         self.or_record_failure(self.scan_all(|tables| {
             PushSets::open(tables, push)?.map(|sets| read_page(tables, &sets, from, end)).transpose()

@@ -38,7 +38,7 @@ pub struct WebhookRecord {
     pub set_at_ms: u64,
     /// Whether the receiver has responded that it is permanently gone.
     pub is_gone: bool,
-    /// The cursor before which the receiver has accepted everything.
+    /// Where posting continues.
     pub cursor: StreamCursor,
     /// The replaced secrets with which posts are also signed, newest first. Some may have expired.
     pub old_secrets: Vec<OldSecret>,

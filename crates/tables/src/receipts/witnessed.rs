@@ -1,5 +1,4 @@
-//! Applies the delivery receipts and the steps of QoS 2 exchanges that edges report. For QoS 0, the leader reports
-//! receipts too.
+//! Applies delivery receipts, which come from edges or from the leader, and the steps of QoS 2 exchanges.
 
 use cluster_proto::{
     Outcome, PushId, State,
@@ -61,8 +60,8 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// The fast path for a receipt from a few terminals: settles them directly in a young bundle. The push must
-/// be pending for all of them, and not withdrawn. Otherwise returns `false` and changes nothing.
+/// The fast path for a receipt from a few terminals: settles them directly in a young bundle. Returns `false`, and
+/// changes nothing, if the receipt needs the slow path.
 fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError> {
     let Some(state) = receipt.outcome.state() else { return Ok(false) };
     if !(1..=DIRECT_TARGETS_MAX as u64).contains(&receipt.terminals.len())
@@ -86,7 +85,7 @@ fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Res
     if decided.is_empty() {
         return Ok(false);
     }
-    // These terminals settle as sent: their current connection has not written the push, but an earlier one did.
+    // These terminals settle as sent: their current connection has not written the push, but an earlier one may have.
     let handed_out = handed_out::targets_around(txn, receipt.push, push.is_broad(), &decided)? & &decided;
     push.settle(txn, &handed_out, State::Sent)?;
     push.settle_taken_back(txn, &replaced)?;

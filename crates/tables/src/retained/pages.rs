@@ -34,9 +34,9 @@ pub struct RetainedPage {
 
 impl Tables {
     /// Returns a page of the retained messages that match a non-shared filter, in topic order after `after`. Omits
-    /// those that have expired by `now_ms` or were stored after `upto`, the `index` of [`crate::Applied::Session`]. A
-    /// page has at most [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`] bytes (or one message) and 256 messages, and
-    /// examines at most 4,096 topics.
+    /// those that have expired by `now_ms`. Also omits those that were stored with a push after the command `upto` (the
+    /// `index` of [`crate::Applied::Session`]). A page has at most [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`]
+    /// bytes (or one message) and 256 messages, and examines at most 4,096 topics.
     pub fn retained(
         &self,
         app: AppId,

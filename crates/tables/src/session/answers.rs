@@ -9,7 +9,7 @@ use crate::{
     subscription,
 };
 
-/// The result of a CONNECT that resumes a session, with the session's state.
+/// The result of a CONNECT that attaches to an existing session, with the session's state.
 pub(super) fn opened(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<Applied, StoreError> {
     let listed_max = if txn.has(Feature::DeferredWork) { SUBSCRIPTIONS_PER_PAGE } else { usize::MAX };
     Ok(Applied::Session {

@@ -42,8 +42,7 @@ pub(super) const ROWS_PER_SESSION: usize = 16;
 const FEW_PARTS: usize = 4;
 /// The cost in rows of removing each subscription or exchange beyond `FEW_PARTS`.
 const ROWS_PER_PART: usize = 4;
-/// From level 9, a SUBSCRIBE ends another connection's session only if that session has at most this many subscriptions
-/// and exchanges. See [`needs_steps`].
+/// The most subscriptions and exchanges that a session may have before [`needs_steps`] considers it too large.
 const PARTS_AT_ONCE_MAX: usize = 1_024;
 
 pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
@@ -80,7 +79,8 @@ pub(crate) fn end_discarding_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Res
     end_without_wills(txn, nos, Ended::forced()).map(drop)
 }
 
-/// Returns whether a session has too many subscriptions and exchanges for [`end_at_once`].
+/// Returns whether a session has too many subscriptions and exchanges to end in one entry. Always
+/// `false` below level 9.
 pub(super) fn needs_steps(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
     Ok(txn.has(Feature::DeferredWork) && KeysToRemove::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
 }
