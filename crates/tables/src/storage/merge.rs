@@ -1,7 +1,7 @@
 //! The RocksDB merge operator for the sets of broad pushes: the union of bitmaps.
 //!
-//! Receipts are written as small operands instead of rewriting the whole set (measured: 0.03 CPU-µs per receipt,
-//! against 2.8 with one row per receipt).
+//! Receipts are written as small operands, so that the whole set is not rewritten. This costs 0.03 CPU-µs per receipt.
+//! One row per receipt would cost 2.8 CPU-µs.
 //!
 //! A read must merge all unflushed operands: counting a push's terminals took 195 ms over many operands,
 //! against 8 ms over at most 64. So about one change in 64 writes the whole set, which

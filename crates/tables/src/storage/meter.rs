@@ -12,7 +12,7 @@ thread_local! {
     static ROWS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Counts the rows that the current thread reads and writes from its creation on.
+/// Counts the rows that the current thread has read and written since the meter was started.
 #[derive(Clone, Copy, Debug)]
 pub struct Meter(u64);
 

@@ -25,7 +25,8 @@ pub(super) struct Tally {
     pub(super) full_backlogs: Found,
 }
 
-/// The number of accepted pushes, and of terminals that reached each state, by app and receipt kind.
+/// By app and receipt kind, the number of terminals that got such a receipt. For the kind `Accepted`, the number of
+/// pushes.
 pub(super) type StateCounts = BTreeMap<(AppId, u8), u64>;
 
 impl ReceiptChanges {
@@ -47,8 +48,7 @@ impl ReceiptChanges {
         notes
     }
 
-    /// Returns the sets of terminals that have changed state in this entry so far, each with its app, push and receipt
-    /// kind.
+    /// Returns the sets of terminals that this entry has noted so far, each with its app, push and receipt kind.
     pub(crate) fn gains(&self) -> impl Iterator<Item = (About, &TerminalSet)> {
         self.entry.iter().filter_map(|(about, note)| match note {
             Note::Gained(terminals) => Some((*about, terminals)),

@@ -99,7 +99,7 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.set_min_blob_size(4 * 1024);
             options.set_blob_compression_type(DBCompressionType::Lz4);
             options.set_enable_blob_gc(true);
-            // The messages of a bundle are often read one after another.
+            // Cache blobs, because the messages of a bundle share one and are often read one after another.
             options.set_blob_cache(cache);
         }
         Family::Owed => {
@@ -110,7 +110,8 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.set_prefix_extractor(SliceTransform::create_fixed_prefix(OWED_PREFIX_LEN));
         }
         Family::Terminals | Family::Sessions | Family::Pushes | Family::Receipts => {
-            // Every CONNECT, idempotency key and new address looks up rows that are not in the memtable.
+            // Give memtables a Bloom filter, because every CONNECT, idempotency key and new address looks up rows that
+            // are not in the memtable.
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
             options.set_memtable_whole_key_filtering(true);
         }

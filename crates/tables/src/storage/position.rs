@@ -14,12 +14,12 @@ pub struct EntryPosition {
 pub struct Position {
     pub term: u64,
     pub index: u64,
-    /// How many commands were applied.
+    /// A counter that every applied command advances. It can skip values, for example after lost entries.
     pub commands: u64,
     /// The digest of all entries so far. Replicas at the same position must have the same digest (I8).
     pub digest: u128,
-    /// The log time of the last entry that carried a time.
+    /// The log time that apply has reached.
     pub at_ms: u64,
-    /// The last push id that was assigned.
+    /// The highest push id that was assigned or skipped.
     pub last_push: PushId,
 }

@@ -52,9 +52,9 @@ use super::{
 };
 use crate::effect::Effect;
 
-/// For sizing a write batch: the bytes of one row's type, family and lengths. `UNION_ROOM` is the size of a typical
-/// merge operand.
+/// For sizing a write batch: the bytes of one row's type, family and lengths.
 const BATCH_ROW_ROOM: usize = 12;
+/// For sizing a write batch: the bytes of a typical merge operand.
 const UNION_ROOM: usize = 64;
 
 /// Buffers and cached rows that successive transactions reuse. A workspace is valid for one database only.
@@ -80,16 +80,17 @@ pub(crate) struct Txn<'a> {
     /// The shares that were added or removed. The view's index of shares is updated with them at commit.
     pub(crate) share_changes: Vec<ShareChange>,
     work: &'a mut Workspace,
-    /// The changes of delivery state in the current entry, for the receipt streams.
+    /// What the current entry adds to the receipt streams, and the transaction's counts for metrics.
     pub(crate) noted: ReceiptChanges,
     /// The terminals whose previous users are signed out when the current command ends.
     pub(crate) users_left: Vec<(AppId, TerminalNo)>,
-    /// The pushes in flight to terminals whose user changes or whose session ends, as the current command lists them.
+    /// The leader's list of the pushes that may be in flight to the current command's terminals, if the command
+    /// carries one.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The late audience of a push as the leader has resolved it, if the current command carries one.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
-    /// If the current command has given a user a device, the pushes that were waiting for that user's next device.
-    /// They are released when the command ends.
+    /// The `keys::waiting_for_device` lists of the users to whom the current command has given a device. The release
+    /// of these pushes is attempted when the command ends.
     pub(crate) users_found: Vec<PushId>,
     /// The app and first push id of the `keys::span` row that this transaction last ensured, so that it is not looked
     /// up for every push.
@@ -187,7 +188,7 @@ impl<'a> Txn<'a> {
         self.agreed.settings
     }
 
-    /// Returns the entry's log time, which is the time that rows store.
+    /// Returns the entry's log time.
     pub(crate) fn now_ms(&self) -> u64 {
         self.head.at_ms
     }
@@ -207,7 +208,7 @@ impl<'a> Txn<'a> {
         PushId::new(self.agreed.partition, counter)
     }
 
-    /// Assigns the id of a new push or wave.
+    /// Assigns the next push id.
     pub(crate) fn take_push_id(&mut self) -> PushId {
         self.head.last_push += 1;
         self.push_id(self.head.last_push)

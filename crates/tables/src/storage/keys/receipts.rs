@@ -51,7 +51,7 @@ pub(crate) fn webhook_old_secrets(app: AppId, feed: Feed) -> Key {
         .done()
 }
 
-/// app → the items that its webhook has skipped.
+/// app → how many items its webhook has skipped as too large, and the last of them.
 pub(crate) fn webhook_skipped(app: AppId, feed: Feed) -> Key {
     tagged(feed, tag::WEBHOOK_SKIPPED, tag::EVENT_WEBHOOK_SKIPPED, tag::FALLBACK_WEBHOOK_SKIPPED)
         .u32(app.0)

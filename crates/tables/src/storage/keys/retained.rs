@@ -39,7 +39,8 @@ pub(crate) fn retained_count(app: AppId) -> Key {
     Builder::new(tag::RETAINED_COUNT).u32(app.0).done()
 }
 
-/// (id, session, packet id) → how many connections have resumed this delivery of a retained message.
+/// (id, session, packet id): this unfinished delivery *pins* the retained message, so that a copy can be kept if the
+/// message is replaced. The value is 1 once a connection has resumed a QoS 1 delivery, and 0 otherwise.
 pub(crate) fn retained_pin(id: PushId, no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::RETAINED_PIN).u64(id.0).u32(no.0).u16(packet_id).done()
 }

@@ -28,9 +28,8 @@ pub(crate) fn cap_places(app: AppId, cap: &Cap, block: u16) -> Key {
     Builder(cap_places_of(app)).text(&cap.category).u32(cap.period_s).u16(block).done()
 }
 
-/// (app, category, period, block, place) → the users, and terminals without a user, who have used this place.
-/// A cap of N pushes gives each user N *places*, and a counted push occupies one of them for the cap's
-/// period.
+/// (app, category, period, block, place) → the users, and terminals without a user, who occupy this place.
+/// A cap of N pushes gives each user N *places*, and a counted push occupies one of them for the cap's period.
 pub(crate) fn cap_place(app: AppId, cap: &Cap, block: u16, place: u8) -> Key {
     Builder(cap_places(app, cap, block)).u8(place).done()
 }
@@ -59,7 +58,7 @@ pub(crate) fn cap_expiry(app: AppId, at_ms: u64, place: &[u8]) -> Key {
     key
 }
 
-/// Returns the time and the [`cap_place`] key in a [`cap_expiry`] key.
+/// Returns the `at_ms` and the `place` in a [`cap_expiry`] key.
 pub(crate) fn cap_expiry_of(key: &[u8]) -> Option<(u64, Key)> {
     let (time, place) = key.get(5..)?.split_first_chunk()?;
     Some((u64::from_be_bytes(*time), Key::from(place)))

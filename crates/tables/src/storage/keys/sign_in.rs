@@ -19,7 +19,8 @@ pub(crate) fn has_sign_outs(app: AppId) -> Key {
     Builder::new(tag::SIGN_IN).u8(2).u32(app.0).done()
 }
 
-/// (app, alias) → the pushes that wait or have waited for this user's next device, in id order.
+/// (app, alias) → the pushes that wait for this user's next device, in id order. The list may still have pushes that no
+/// longer wait.
 pub(crate) fn waiting_for_device(app: AppId, alias: &str) -> Key {
     Builder::new(tag::WAITING_FOR_DEVICE).u32(app.0).tail(alias)
 }

@@ -45,7 +45,7 @@ pub(crate) fn revocations(app: AppId) -> Key {
     Builder::new(tag::REVOKED).u32(app.0).done()
 }
 
-/// (day, block) → registered terminals of all apps that were connected on that day.
+/// (day, block) → the registered terminals of all apps that were connected or newly registered on that day.
 pub(crate) fn seen(day: u32, block: u16) -> Key {
     Builder::new(tag::SEEN).u32(day).u16(block).done()
 }

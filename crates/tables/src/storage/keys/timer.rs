@@ -11,12 +11,12 @@ pub(crate) fn timer_of_app(app: AppId, key: &[u8]) -> Key {
     indexed
 }
 
-/// Returns the key of the timed queue's row that a [`timer_of_app`] key refers to.
+/// Returns the `key` from which a [`timer_of_app`] key was built.
 pub(crate) fn timer_in(key: &[u8]) -> &[u8] {
     key.get(5..).unwrap_or_default()
 }
 
-/// The exclusive upper bound of a timed queue's keys whose time is before `at_ms`.
+/// The exclusive upper bound of the keys before `at_ms` in a queue that is sorted by time. `queue` is its prefix.
 pub(crate) fn before_time(queue: Key, at_ms: u64) -> Key {
     Builder(queue).u64(at_ms).done()
 }

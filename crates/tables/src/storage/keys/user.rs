@@ -1,4 +1,4 @@
-//! Keys for the index of an app's users, which are its aliases.
+//! Keys for an app's users (its aliases): their index, their former devices, their records and their erasure.
 
 use cluster_proto::{AppId, AppReceipt, PushId, TerminalNo};
 
@@ -31,7 +31,8 @@ pub(crate) fn user_column(app: AppId, first: TerminalNo) -> Key {
     of_app(COLUMN, app).u32(first.0).done()
 }
 
-/// (app, terminal, last push id when the user left) → the user who left the terminal.
+/// (app, terminal, last push id when the user left) → the user who left the terminal. A row with a made-up terminal
+/// only reserves the user's number.
 pub(crate) fn former_user(app: AppId, no: TerminalNo, last_push: PushId) -> Key {
     Builder(former_users(app)).u32(no.0).u64(last_push.0).done()
 }

@@ -17,7 +17,7 @@ pub(crate) fn wake_apps() -> Key {
     Builder::new(tag::WAKE_APP).done()
 }
 
-/// app → its wake settings, such as its accounts at wake services and the web origins that may call the inbox.
+/// app → its wake settings, such as its accounts at push services and the web origins that may call the inbox.
 pub(crate) fn wake_app(app: AppId) -> Key {
     Builder(wake_apps()).u32(app.0).done()
 }
@@ -48,8 +48,8 @@ pub(crate) fn address_index(app: AppId, kind: AddressKind) -> Key {
     Builder::new(tag::ADDRESS_INDEX).u32(app.0).u8(code).done()
 }
 
-/// (`address_index` prefix, block, authority) → the terminals whose addresses were registered under this authority,
-/// which is the app's revocation time and the signing key at registration.
+/// (`address_index` prefix, block, authority) → the terminals whose addresses have this authority. An authority is the
+/// app's revocation time and the signing key under which an address is valid.
 pub(crate) fn indexed_addresses(index: Key, block: u16, authority: &WakeAuthority) -> Key {
     let key = Builder(index).u16(block).u64(authority.app_revoked_until);
     match &authority.signed_by {
@@ -58,7 +58,7 @@ pub(crate) fn indexed_addresses(index: Key, block: u16, authority: &WakeAuthorit
     }
 }
 
-/// Returns the authority in an [`indexed_addresses`] key that begins with this index and block.
+/// Returns the authority in an [`indexed_addresses`] key. `prefix` is the part of the key before the authority.
 pub(crate) fn authority_of(prefix: &[u8], key: &[u8]) -> Option<WakeAuthority> {
     let (revoked_until, rest) = key.strip_prefix(prefix)?.split_first_chunk()?;
     let signed_by = rest.get(1..).map(str::from_utf8).transpose().ok()?.map(str::to_owned);
@@ -106,7 +106,7 @@ pub(crate) fn wake_push(push: PushId) -> Key {
     Builder(has_wakes()).u64(push.0).done()
 }
 
-/// push → the JSON objects that are merged into its requests to wake services.
+/// push → the JSON objects that are merged into its requests to push services.
 pub(crate) fn wake_overrides(push: PushId) -> Key {
     Builder::new(tag::WAKE_OVERRIDES).u64(push.0).done()
 }

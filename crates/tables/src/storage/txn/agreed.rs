@@ -16,7 +16,8 @@ pub(crate) struct Agreed {
     pub(crate) settings: ClusterSettings,
     pub(crate) time: TimeRow,
     pub(crate) id: Option<ClusterId>,
-    /// The id of the original cluster. Set only in a successor (a restored or recovered cluster).
+    /// Set only in a successor (a restored or recovered cluster): the id of the original cluster. A rehearsal gets a
+    /// new id here instead, so that the original cluster treats it as unrelated.
     pub(crate) origin: Option<ClusterId>,
     /// A copy of [`cluster_proto::event::Choices::changes`].
     pub(crate) choices_changed: u64,

@@ -37,11 +37,11 @@ const FILED_ROWS_MAX: usize = 8 * 1024;
 /// bundles take about 60 MiB, plus long idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
 
-/// A transaction ends after the entry that makes it keep this many bundles in memory, because a receipt of a few bytes
-/// can load a whole bundle. Small in debug builds, so that tests reach it.
+/// A transaction is full once it keeps this many bundles in memory. The limit is needed because a receipt of a few
+/// bytes can load a whole bundle. Small in debug builds, so that tests reach it.
 const HELD_BUNDLES_MAX: usize = if cfg!(debug_assertions) { 8 } else { 4 * 1024 };
 
-/// A transaction ends once it has changed this many rows, because readers wait while the rows are written.
+/// A transaction is full once it has changed this many rows, because readers wait while the rows are written.
 const CHANGED_ROWS_MAX: usize = 2 * 1024;
 
 pub(super) struct Bundles<'a> {
@@ -213,7 +213,7 @@ impl Txn<'_> {
 
     fn open_bundle(&mut self, app: AppId, sender: Sender, first: PushId) {
         let (mut bundle, mut capacity) = (Bundle::new(app, sender, first, self.now_ms()), 0);
-        // The bundles of one entry tend to be equally large.
+        // Reserve as much room as the previous bundle took, because the bundles of one entry tend to be equally large.
         if let Some((previous, messages)) = self.bundles.open_mut() {
             bundle.reserve_like(previous);
             capacity = messages.len().next_power_of_two().min(MESSAGES_LEN_MAX);
@@ -230,7 +230,7 @@ impl Txn<'_> {
     }
 
     /// Closes the open bundle and writes the row with its messages. Must be called before a push gets a row of its own,
-    /// so that rows stay in the order of ids.
+    /// so that the push's id lies in no bundle's range.
     pub(crate) fn close_bundle(&mut self) {
         let last = self.bundles.open_mut().map(|(bundle, _)| bundle.last());
         if let Some((last, messages)) = last.zip(self.bundles.open.take()) {
