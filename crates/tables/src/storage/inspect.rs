@@ -14,8 +14,8 @@ use super::{
 };
 
 impl Tables {
-    /// Returns a hash of all rows that is independent of the database's files, for tests and for comparing replicas at
-    /// one position. Reads the whole database.
+    /// Hashes all rows except the Raft membership, so that replicas at one position can be compared. The hash does not
+    /// depend on the layout of the database's files. Reads the whole database.
     pub fn scan_digest(&self) -> Result<u128, StoreError> {
         self.scan_all(|snapshot| digest(snapshot))
     }

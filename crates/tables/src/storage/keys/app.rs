@@ -44,7 +44,7 @@ pub(crate) fn unknown_ids_default() -> Key {
     Builder::new(tag::UNKNOWN_IDS).done()
 }
 
-/// Present if new apps get the strict settings.
+/// Present if the cluster setting `strict-apps` is on.
 pub(crate) fn strict_apps() -> Key {
     Builder::new(tag::STRICT_APPS).done()
 }

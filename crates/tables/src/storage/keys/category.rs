@@ -7,7 +7,7 @@ use super::{Builder, Key, audience::opt_out_in, tag};
 const PUSH: u8 = 0;
 const APP: u8 = 1;
 
-/// The kinds of an app's rows.
+// The byte that follows the app in a key, and selects the kind of row.
 const LENGTH: u8 = 0;
 const LIST: u8 = 1;
 const BY_NAME: u8 = 2;

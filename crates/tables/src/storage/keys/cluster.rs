@@ -134,7 +134,7 @@ pub(crate) fn ttl_default_is_set() -> Key {
     Builder::new(tag::PUBLISH_TTL).u8(1).done()
 }
 
-/// The edges that were lost and have not started again.
+/// The edges that were lost or removed, and have not started again.
 pub(crate) fn lost_edges() -> Key {
     Builder::new(tag::MONITORING).u8(0).done()
 }

@@ -151,7 +151,8 @@ pub(crate) fn outage_waits(push: PushId, ordinal: u32) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(6).u64(push.0).u32(ordinal).done()
 }
 
-/// push → how many users it names, if its fallback is per user. Also the prefix of its [`named_users`] keys.
+/// push → how many users it names, if its fallback is per user. Set to 0 if the push expires while it is held. Also the
+/// prefix of its [`named_users`] keys.
 pub(crate) fn fallback_per_user(push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(7).u64(push.0).done()
 }
@@ -177,7 +178,7 @@ pub(crate) fn app_has_quiet_hours(app: AppId) -> Key {
     Builder(has_quiet_hours()).u32(app.0).done()
 }
 
-/// (push, ordinal) → the terminals of a [`deadline`] that was postponed or reopened, or whose local time was missed.
+/// (push, ordinal) → the terminals of a [`deadline`], if its row has `is_listed` set.
 pub(crate) fn deadline_terminals(push: PushId, ordinal: u32) -> Key {
     Builder(has_quiet_hours()).u64(push.0).u32(ordinal).done()
 }

@@ -20,7 +20,7 @@ pub(crate) fn zone_pace(push: PushId) -> Key {
     Builder(localized(push)).u8(0).done()
 }
 
-/// (push, block) → the terminals in all of the push's waves so far.
+/// (push, block) → the terminals to which the push has been released so far.
 pub(crate) fn released_members(push: PushId, block: u16) -> Key {
     Builder(localized(push)).u8(1).u16(block).done()
 }

@@ -23,8 +23,8 @@ pub(crate) fn owners(app: AppId) -> Key {
     Builder::new(tag::OWNER).u32(app.0).done()
 }
 
-/// (app, time, terminal id) → the terminal id. After that time, the id's `owner` row is removed if the id is not
-/// registered and has no session.
+/// (app, time, terminal id) → the terminal id. After that time, apply checks whether the id is still in use, and may
+/// remove its `owner` row.
 pub(crate) fn owner_check(app: AppId, at_ms: u64, id: &str) -> Key {
     Builder(owner_checks(app)).u64(at_ms).tail(id)
 }
@@ -50,7 +50,7 @@ pub(crate) fn user(app: AppId, name: &str) -> Key {
     Builder::new(tag::USER).u32(app.0).tail(name)
 }
 
-/// ordinal → the password users that one command changed or removed.
+/// ordinal → the former serial numbers of the password users that one command changed or removed.
 pub(crate) fn voided_users(ordinal: u64) -> Key {
     Builder::new(tag::VOIDED_USERS).u64(ordinal).done()
 }

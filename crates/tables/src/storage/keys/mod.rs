@@ -48,13 +48,13 @@ pub(crate) use super::key::Key;
 pub(crate) enum Family {
     /// The applied position, level, apps, signing keys and edges. These rows are few and small.
     Meta,
-    /// Terminals by id and by number, revocations, temporary numbers, API tokens and users.
+    /// Terminals by id and by number, revocations, temporary numbers, API tokens and password users.
     Terminals,
     /// Sessions with their wills and exchanges, shares, and the index from filters to subscribers.
     Sessions,
     /// Pushes without their payloads, and their queues.
     Pushes,
-    /// The payloads of pushes and retained messages. They are written once, and read when an edge lacks one.
+    /// The payloads of pushes and retained messages.
     Payloads,
     /// The pending pushes, by terminal and by block.
     Owed,
@@ -366,7 +366,8 @@ impl Builder {
     }
 }
 
-/// Returns the prefix of the queue that a key belongs to, if it belongs to one. See [`super::scan_start`].
+/// Returns the prefix of the queue that a key belongs to, if any. A queue is a key range whose rows are deleted from
+/// the front. See [`super::scan_start`].
 #[inline]
 pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
     match *key.first()? {
@@ -411,8 +412,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// Returns whether apply is likely to look up this row again, so that caching it pays. Other rows are only scanned, or
-/// not read again.
+/// Returns whether the row cache should keep this row, because apply is likely to look it up again.
 #[inline]
 pub(crate) fn is_worth_caching(key: &[u8]) -> bool {
     !matches!(Family::of(key), Family::Payloads | Family::Owed | Family::Sets)
@@ -456,7 +456,7 @@ pub(crate) fn in_block(blocks: Key, block: u16) -> Key {
     Builder(blocks).u16(block).done()
 }
 
-/// Returns the first key after all keys with this prefix.
+/// Returns the first key after all keys with this prefix, or an empty key if there is none.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Key {
     // Trailing 0xff bytes cannot be incremented, so the byte before them is.
     let Some(at) = prefix.iter().rposition(|byte| *byte < u8::MAX) else { return Key::new() };
@@ -486,7 +486,7 @@ pub(crate) fn block_of(key: &[u8]) -> Option<u16> {
     key.last_chunk().map(|bytes| u16::from_be_bytes(*bytes))
 }
 
-/// Returns the `u64` that follows the tag. In the keys of timed queues, that is the time.
+/// Returns the `u64` that follows the tag, such as the time in an `expiry` key.
 pub(crate) fn time_of(key: &[u8]) -> Option<u64> {
     key.get(1..)?.first_chunk().map(|bytes| u64::from_be_bytes(*bytes))
 }

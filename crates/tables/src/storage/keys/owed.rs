@@ -22,7 +22,7 @@ fn of_terminal(no: TerminalNo, lot: u8, push: PushId) -> Key {
     Key::from(&bytes[..])
 }
 
-/// (terminal, push): a small push is pending for the terminal.
+/// (terminal, push): a small push is pending for the terminal. If the terminal is in a wave, `push` is the wave's id.
 pub(crate) fn owed(urgent: bool, no: TerminalNo, push: PushId) -> Key {
     of_terminal(no, lot(urgent, false), push)
 }
@@ -33,7 +33,7 @@ pub(crate) fn owed_by(urgent: bool, no: TerminalNo) -> Key {
 }
 
 /// (terminal, push): a broad push is pending for the terminal. Used instead of the block's row once few terminals of
-/// the block are pending.
+/// the block are pending. If the terminal is in a wave, `push` is the wave's id.
 pub(crate) fn owed_broad(urgent: bool, no: TerminalNo, push: PushId) -> Key {
     of_terminal(no, lot(urgent, true), push)
 }

@@ -19,8 +19,8 @@ pub(crate) fn idempotency(app: AppId, key: &str) -> Key {
     Builder::new(tag::IDEMPOTENCY).u32(app.0).tail(key)
 }
 
-/// (time, push): the push expires at that time. Present while it has pending terminals and is not withdrawn. A
-/// bundle has one such key, with its last id and the earliest time of its pushes.
+/// (time, push): the push, or one of its waves, expires at that time. A bundle has one such key, with its last id and
+/// the earliest time of its pushes.
 pub(crate) fn expiry(at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::EXPIRY).u64(at_ms).u64(push.0).done()
 }
@@ -30,8 +30,8 @@ pub(crate) fn expiries() -> Key {
     Builder::new(tag::EXPIRY).done()
 }
 
-/// (time, push): the push settled at that time. As for [`expiry`], a bundle has one such key, with its last id and the
-/// earliest time of its pushes.
+/// (time, push): the push is settled, and its retention counts from that time. As for [`expiry`], a bundle has one such
+/// key, with its last id and the earliest time of its pushes.
 pub(crate) fn retention(sender: Sender, settled_at_ms: u64, push: PushId) -> Key {
     Builder(retentions(sender)).u64(settled_at_ms).u64(push.0).done()
 }
@@ -122,8 +122,8 @@ pub(crate) fn release_due(at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::RELEASE_DUE).u64(at_ms).u64(push.0).done()
 }
 
-/// The [`release_due`] key of a held push with a schedule. It never comes due, and exists so that a correction of the
-/// clock can find the push.
+/// The [`release_due`] key of a held push with a start time or a local time. It never comes due, and exists so that a
+/// correction of the clock can find the push.
 pub(crate) fn release_held(push: PushId) -> Key {
     release_due(u64::MAX, push)
 }
@@ -179,7 +179,7 @@ pub(crate) fn provenance(push: PushId) -> Key {
     Builder::new(tag::PROVENANCE).u64(push.0).done()
 }
 
-/// (app, push): the push has a schedule, and is not fully released.
+/// (app, push): the push has a start time, a pace or stages, and its release is waiting or held.
 pub(crate) fn scheduled(app: AppId, push: PushId) -> Key {
     Builder::new(tag::SCHEDULED).u32(app.0).u64(push.0).done()
 }
@@ -210,7 +210,7 @@ pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
     Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
 }
 
-/// The highest id of a push that an edge may have written to a connection that has since ended.
+/// An upper bound on the ids of the pushes that are logged as possibly written to a connection that has since ended.
 pub(crate) fn written_upto() -> Key {
     Builder::new(tag::LOST_CONNECTIONS).done()
 }
@@ -247,8 +247,8 @@ pub(crate) fn handed_out_no_of(key: &[u8]) -> Option<TerminalNo> {
     key.get(13..)?.first_chunk().map(|bytes| TerminalNo(u32::from_be_bytes(*bytes)))
 }
 
-/// (push, block, kind) → bitmap. The block precedes the kind, so that one short scan reads all sets of a block, which
-/// is what a CONNECT or a receipt needs.
+/// (push, block, kind) → one set of a broad push, such as its audience or the terminals in one state. The block
+/// precedes the kind, so that one short scan reads all sets of a block, which is what a CONNECT or a receipt needs.
 pub(crate) fn set(push: PushId, block: u16, kind: u8) -> Key {
     Builder::new(tag::SET).u64(push.0).u16(block).u8(kind).done()
 }
