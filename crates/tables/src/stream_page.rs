@@ -2,13 +2,13 @@
 //! entry.
 //!
 //! A *delta* is the set of terminals that one entry moved to one state. A consumer takes the union of the sets, so
-//! receiving a delta twice changes nothing. A terminal that was sent a push and acknowledged it late appears in both
-//! sets, and delivered takes precedence. A *cursor* is a position in the stream; see [`StreamCursor`].
+//! receiving a delta twice changes nothing. A terminal that acknowledges a push late appears as both sent and
+//! delivered, and delivered takes precedence. A *cursor* is a position in the stream; see [`StreamCursor`].
 
 use cluster_proto::PushId;
 pub use cluster_proto::receipts::{Feed, NoCursor, ReceiptKind, StreamCursor};
 
-/// The terminals of one push that moved to one state.
+/// What happened to one push (`kind`), and for which of its terminals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptDelta {
     pub push: PushId,
@@ -25,7 +25,7 @@ pub struct ReceiptRow {
     pub index: u64,
     /// The log time at `index`, in milliseconds.
     pub at_ms: u64,
-    /// Whether the row holds a push's whole state at `index`, instead of the changes of one entry.
+    /// Whether the row replaces deltas that are no longer stored. A push's sets at `index` may take several such rows.
     pub is_coalesced: bool,
     /// The cursor before this row.
     pub place: StreamCursor,
@@ -38,7 +38,7 @@ pub struct ReceiptRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptPage {
     pub rows: Vec<ReceiptRow>,
-    /// The cursor after the last row.
+    /// The cursor at which the next page begins.
     pub next: StreamCursor,
     /// The log index from which all deltas are still stored; 0 if none was ever removed.
     pub began_at: u64,
@@ -56,6 +56,6 @@ impl ReceiptPage {
 #[derive(Clone, Copy, Debug)]
 pub struct PageLimits {
     pub rows: usize,
-    /// The maximum bytes, which only the first row may exceed. No row has much more than 512 KiB.
+    /// The limit in bytes, which a page may exceed by one row. No stored row has much more than 512 KiB.
     pub bytes: usize,
 }

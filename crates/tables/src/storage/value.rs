@@ -1,6 +1,6 @@
 //! Encodes and decodes stored values.
 //!
-//! A value is a version byte followed by postcard, except for bitmaps and receipt rows, which have their own formats.
+//! Most values are a version byte followed by postcard. Some, such as bitmaps and receipt rows, have their own formats.
 //! The layouts are defined in [`cluster_proto::rows`].
 
 use cluster_proto::{

@@ -53,9 +53,9 @@ pub(crate) struct View {
     pub(crate) large_retained: Mutex<Option<(PushId, Message)>>,
     /// All apps, kept in memory because every CONNECT looks one up.
     pub(crate) apps: BTreeMap<AppId, AppRow>,
-    /// The id of each app by its name, kept in memory because every API call names an app.
+    /// The id of each app by its name, kept in memory because most API calls name an app.
     pub(crate) app_names: BTreeMap<String, AppId>,
-    /// The apps that have had quiet hours, kept in memory because every dispatch and pull checks this.
+    /// The apps that have had quiet hours, kept in memory because dispatches and pulls check this.
     pub(crate) quiet_apps: BTreeSet<AppId>,
     pub(crate) profile_changes: ProfileChanges,
     /// The change counters of the login configuration and of users, kept in memory because every anonymous CONNECT

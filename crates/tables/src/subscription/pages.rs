@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The number of index rows that one page examines. Commits wait while a page is read.
+/// The most index rows that one page examines, because commits wait while a page is read.
 const VISITED_MAX: usize = 4_096;
 /// A page ends once its filters have this many bytes.
 const LEN_MAX: usize = 512 * 1024;
@@ -108,7 +108,7 @@ impl Pager<'_> {
         let filter = keys::filter_in(key).ok_or_else(|| StoreError::damaged("filter key", key))?;
         self.visited += 1;
         if self.wanted.is_some_and(|wanted| !overlaps(wanted, filter)) {
-            // The cursor points to the end of this filter, so that the next page skips its other blocks.
+            // If the page ends here, put the cursor after this filter, so that the next page skips its other blocks.
             return Ok(self.visited < VISITED_MAX || self.has_room(filter, u32::MAX, 0));
         }
         let first = if filter == self.from.filter { (self.from.no, self.from.member) } else { (0, 0) };

@@ -5,9 +5,9 @@
 //! audiences contain the share, its status is exact, and its pushes settle like those of a terminal. Only the leader
 //! decides which member receives a push.
 //!
-//! A share's terminal row is named `$share/NAME/FILTER`, cut to the length of a terminal id. It has no row by id, so no
-//! client can be found by that name. When the last member leaves, the share is removed and its pending pushes are
-//! dropped (`session-gone`).
+//! A share's terminal row has the id `$share/NAME/FILTER`, cut to the length of a terminal id. That id is for display
+//! only: a lookup by id never finds a share. When the last member leaves, the share is removed and its pending pushes
+//! are dropped (`session-gone`).
 
 use cluster_proto::{
     AppId, Qos, TerminalId, TerminalNo, TerminalSet,

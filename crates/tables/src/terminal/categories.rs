@@ -32,7 +32,7 @@ impl Tables {
         self.query(|view| if view.agreed.has_categories { of_push(view, push) } else { Ok(None) })
     }
 
-    /// Returns the categories that a terminal or its alias has opted out of.
+    /// Returns the categories that a terminal or its alias has opted out of. Deferred work may still change them.
     pub fn opted_out_categories(&self, app: AppId, no: TerminalNo) -> BTreeSet<String> {
         self.query(|view| load(view, &keys::categories_of_terminal(app, no)))
     }
@@ -97,7 +97,7 @@ pub(super) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError
     Ok(tables.with_value(&keys::categories(app), |_| ())?.is_some())
 }
 
-/// Returns whether a terminal has opted out of any category.
+/// Returns whether any opted-out category is stored for a terminal.
 pub(super) fn has_any(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<bool, StoreError> {
     Ok(tables.with_value(&keys::categories_of_terminal(app, no), |_| ())?.is_some())
 }

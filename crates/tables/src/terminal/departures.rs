@@ -18,9 +18,9 @@ pub(crate) const KEPT_MS: u64 = 300_000;
 /// The terminals that a user has left since a given log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// The terminals whose alias has changed. They must not get an earlier push that selected them by alias.
+    /// The terminals that must not get an earlier push that selected them by alias.
     pub(crate) left: RoaringBitmap,
-    /// The terminals whose user was signed out. They must not get any earlier push.
+    /// The terminals that must not get any earlier push, because a sign-out stopped all their pushes.
     pub(crate) signed_out: RoaringBitmap,
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn record(
     if !txn.has(Feature::ResolvedAudiences) {
         return Ok(());
     }
-    // The head still has the index of the previous entry.
+    // The head still has the previous entry's index, so `since` finds this row when it is given that index.
     let key = keys::recent_departures(app, txn.now_ms(), txn.head.index, is_sign_out);
     let set = txn.set_mut(key)?;
     let is_new = set.is_empty();

@@ -133,7 +133,7 @@ fn wait_for_purge(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Frees up to `limit` waiting temporary numbers whose pushes have all been purged.
+/// Makes up to `limit` given-up temporary numbers reusable, if all pushes that may contain them are purged.
 pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
     let oldest = txn.push_id(txn.head.oldest_push);
     let mut purged = Vec::new();
@@ -154,7 +154,7 @@ pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), St
     Ok(())
 }
 
-/// Frees a waiting temporary number early, because its app was removed with all pushes that could name it.
+/// Makes a given-up temporary number reusable early, because its app was removed with all pushes that may contain it.
 pub(crate) fn give_back_waiting(txn: &mut Txn<'_>, upto: PushId, no: TerminalNo) -> Result<(), StoreError> {
     txn.delete(keys::temporary_waiting(upto, no));
     give_back(txn, no)

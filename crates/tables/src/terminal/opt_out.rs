@@ -2,7 +2,7 @@
 //!
 //! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias
 //! on the list matches all its Unicode [spellings]. Besides this general list, each of the app's [categories]
-//! has one.
+//! has its own list.
 //!
 //! An opt-out takes effect at once. An opt-in must first check each terminal against the rest of the list,
 //! because the list may have both its id and its alias. For an alias with many terminals, those checks are
@@ -67,7 +67,7 @@ impl Tables {
         self.opted_out_of(app, None, terminals)
     }
 
-    /// Returns those of the terminals for which a push with this category would be dropped.
+    /// Returns those of the terminals that the general list, or the list of `category`, matches.
     pub fn opted_out_of(&self, app: AppId, category: Option<&str>, terminals: &TerminalSet) -> TerminalSet {
         self.query_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
     }
@@ -77,8 +77,8 @@ impl Tables {
     pub fn may_decline(&self, app: AppId, no: TerminalNo) -> bool {
         no.is_registered()
             && self.query(|view| {
-                // Deferred work may not have stored this terminal's categories yet, if its alias has many
-                // terminals.
+                // While any work is deferred, assume that the terminal has opted out of a category. That work may not
+                // have stored its categories yet.
                 let has_category = view.agreed.has_categories
                     && (view.agreed.deferred.items > 0 || categories::has_any(view, app, no)?);
                 Ok(has_category || !among(view, app, &TerminalSet::one(no))?.is_empty())
@@ -124,7 +124,7 @@ pub(crate) fn has_alias(tables: &impl Read, app: AppId, alias: &str) -> Result<b
     Ok(is_out)
 }
 
-/// Returns those of the terminals that the general list or the category's matches.
+/// Returns those of the terminals that the general list, or the list of `category`, matches.
 pub(crate) fn on_either_list(
     tables: &impl Read,
     app: AppId,
@@ -179,7 +179,7 @@ pub(crate) fn stops_any(
     Ok(false)
 }
 
-/// Returns the keys of one block in the indexes of the general list and of the category's.
+/// Returns the keys of one block in the general list's index (if `has_general`) and in the index of `category`.
 #[inline]
 fn index_keys(
     app: AppId,
@@ -340,7 +340,7 @@ pub(crate) fn index_step(
             None => _ = index(txn, app, no, names)?,
             Some(category) => {
                 let categories = categories::index(txn, app, no, &entries(names))?;
-                // The terminal may have lost its alias between the opt-out and this step.
+                // An opt-out adds its terminals to the index at once. Undo that if this one has since lost its alias.
                 if !categories.contains(category) && txn.has(Feature::PromptOptOuts) {
                     txn.set_mut(keys::out_of_category(app, category, no.block()))?.remove(no.0);
                 }
@@ -398,7 +398,7 @@ fn add_to_index(txn: &mut Txn<'_>, app: AppId, terminals: &RoaringBitmap) -> Res
     Ok(())
 }
 
-/// Indexes the other spellings of the aliases that are already on a list, when the cluster reaches level 8.
+/// Indexes the other spellings of the aliases on each app's general list, when the cluster reaches level 8.
 pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     for app in txn.keys(&keys::apps(), usize::MAX)?.iter().filter_map(|key| keys::app_of(key)) {
         let mut aliases = Vec::new();

@@ -1,7 +1,7 @@
 //! Lays the record of a terminal's user over the terminal's own tags and profile.
 //!
-//! The terminal's rows and all indexes hold the combined values, so readers need not know about records. Every change
-//! starts from the terminal's [own] values, and ends with [`apply`].
+//! The terminal's rows and all indexes hold the combined values, so readers need not know about records. A change of
+//! attributes starts from the terminal's [own] values, and ends with [`apply`].
 
 use cluster_proto::{
     AppId, TerminalNo,

@@ -1,8 +1,8 @@
 //! Stores which login identity owns each terminal id.
 //!
 //! Devices may log in with a new id each time, which would grow the table without bound. So the owner of an
-//! unregistered id is queued for a later check, which removes the owner if the id is no longer used. Each
-//! login with an unregistered id performs some of the checks that are due.
+//! unregistered id is queued for a later check, which removes the owner if the id is no longer used. Logins
+//! with unregistered ids perform the checks that are due, a few at a time.
 
 use cluster_proto::{
     AppId, TerminalId,

@@ -221,7 +221,8 @@ fn grouped<T: Enumerable>(
     Ok(groups)
 }
 
-/// Refuses changes that would give an app too many distinct quiet hours. Call this before [`change`].
+/// Refuses changes that would give an app too many distinct quiet hours that are not on quarter hours. Call this before
+/// a [`change`] that may set quiet hours.
 pub(crate) fn check<'a>(
     txn: &Txn<'_>,
     app: AppId,

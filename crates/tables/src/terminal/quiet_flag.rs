@@ -1,4 +1,4 @@
-//! Records whether the cluster, and each app, has ever had quiet hours. Until then, delivery reads no profiles.
+//! Records whether the cluster, and each app, has ever had quiet hours. Until then, delivery does not check them.
 //!
 //! The flags are not cleared when quiet hours are removed, because a new leader must find the pushes that its
 //! predecessor has held back.
@@ -11,12 +11,12 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns whether any terminal or app has ever had quiet hours.
+    /// Returns whether any app, user or terminal has ever had quiet hours.
     pub fn has_quiet_hours(&self) -> bool {
         self.query(|view| Ok(view.agreed.has_quiet_hours))
     }
 
-    /// Returns whether an app or any of its terminals has ever had quiet hours.
+    /// Returns whether an app, or any of its users or terminals, has ever had quiet hours.
     pub fn app_has_quiet_hours(&self, app: AppId) -> bool {
         self.view().quiet_apps.contains(&app)
     }

@@ -105,7 +105,7 @@ pub(crate) fn store(
     } else {
         txn.put(keys::record(app, alias), record);
         aliases::add(txn, app, alias, 0)?;
-        // The fallback of a user without a device needs the record's time zone and quiet hours.
+        // Note the time zone and quiet hours for the app even if the user has no device, because fallbacks obey them.
         record.profile.time_zone.iter().for_each(|zone| txn.put(keys::record_zone(app, zone), &()));
         if record.profile.quiet_hours.is_some_and(|hours| !hours.is_off()) {
             quiet_flag::set(txn, app);

@@ -119,7 +119,7 @@ pub(crate) fn add(txn: &mut Txn<'_>, app: AppId, terminal: &NewTerminal) -> Resu
     Ok(no)
 }
 
-/// Marks added terminals, given by block, as registered and seen, and returns how many they are.
+/// Marks added terminals, given by block, as registered and seen, and returns their count.
 pub(crate) fn admit(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -176,7 +176,7 @@ fn set_own_attributes(
         }
     }
     txn.put(keys::terminal(no), &TerminalRow { attributes, ..row });
-    // The hint only makes edges re-evaluate ACL rules, and without a login configuration there are none.
+    // `AttributesChanged` only makes edges re-evaluate ACL rules, and without a login configuration there are none.
     if txn.get(&keys::login_counts())?.is_none() {
         return Ok(());
     }
@@ -187,7 +187,7 @@ fn set_own_attributes(
     Ok(())
 }
 
-/// Returns the attributes that a command sets. Those that it does not mention stay as they are.
+/// Returns `before` with its tags and its alias each replaced if `terminal` gives them. An empty alias means none.
 pub(crate) fn given(terminal: &NewTerminal, before: &Attributes) -> Attributes {
     let Attributes { tags, alias } = before.clone();
     Attributes {
@@ -279,7 +279,8 @@ fn changed_by(change: &AttributeChange, values: &ValueChange, before: &Attribute
     Attributes { tags: tags.into_iter().collect(), alias }
 }
 
-/// Removes registered terminals that have no session and are owed nothing, and returns their ids.
+/// Removes registered terminals, and returns their numbers and ids. The caller must have ended their sessions, and
+/// settled their pending pushes or deferred that.
 pub(crate) fn remove(
     txn: &mut Txn<'_>,
     app: AppId,

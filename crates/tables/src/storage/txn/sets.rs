@@ -28,7 +28,7 @@ use crate::storage::{
 /// `settle_unread` does not have the whole set, so it always writes an operand.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// For each block of a push, the terminals that were moved to each state, in order.
+/// The changes that `settle_unread` has made to each block, in order: a state and the terminals that moved to it.
 pub(super) type Unread = BTreeMap<(PushId, u16), Vec<(State, RoaringBitmap)>>;
 
 impl Txn<'_> {
