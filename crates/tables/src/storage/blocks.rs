@@ -25,8 +25,8 @@ pub(crate) struct BlockSets {
     pub(crate) pending: RoaringBitmap,
     /// The settled terminals, by state code.
     pub(crate) settled: BTreeMap<u8, RoaringBitmap>,
-    /// The terminals with application receipts, in the order of [`AppReceipt::ALL`]. These sets are independent of the
-    /// delivery states, and a terminal can be in both.
+    /// The terminals with application receipts, in the order of [`AppReceipt::ALL`]. A terminal can be in both
+    /// sets, whatever its delivery state.
     reported: [RoaringBitmap; 2],
     /// The terminals that went from *sent* to *delivered*. The stored set of *sent* still contains them.
     late: RoaringBitmap,

@@ -86,7 +86,7 @@ pub(crate) struct NewSlot<'a> {
 /// One push's part of [`BundleAttributes`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attributes<'a> {
-    /// Whether every terminal of the audience was selected by alias.
+    /// Whether to record in the bundle that every terminal of the audience was selected by alias.
     pub(crate) is_personal: bool,
     pub(crate) category: Option<&'a str>,
 }
@@ -188,7 +188,7 @@ impl Bundle {
         self.row.first
     }
 
-    /// Returns the id of the last push that was added, under which the bundle's rows are stored.
+    /// Returns the id in the bundle's key: that of the last push that was added, even if it has been purged since.
     pub(crate) fn last(&self) -> PushId {
         self.last
     }

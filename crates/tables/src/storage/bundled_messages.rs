@@ -127,7 +127,7 @@ pub(crate) fn find(key: &[u8], row: &[u8], id: PushId) -> Result<Message, StoreE
         .ok_or_else(|| StoreError::damaged(Message::NAME, key))
 }
 
-/// Returns the records with their headers, up to the first that is damaged.
+/// Returns the records with their headers. Stops at a record that is cut short.
 fn records(row: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = row.strip_prefix(&[VERSION]).unwrap_or_default();
     std::iter::from_fn(move || {

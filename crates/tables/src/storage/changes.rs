@@ -57,7 +57,7 @@ pub(super) struct Changes {
 #[derive(Debug)]
 struct Row {
     change: Change,
-    /// Whether the database lacks the key. If this transaction then deletes the row, no tombstone is written.
+    /// Whether the database is known to lack the key. If so, deleting the row writes no tombstone.
     is_new: bool,
     is_touched: bool,
 }
@@ -70,11 +70,11 @@ impl Row {
     }
 }
 
-/// The tag of a key, and the index of its row in `Changes::rows`.
+/// The tag (first byte) of a key, and the index of its row in `Changes::rows`.
 type Place = (u8, usize);
 
-/// The sorted keys of one column family among the first `upto` of `Changes::rows`, except rows that were created and
-/// deleted again.
+/// The sorted keys of one column family among the first `upto` of `Changes::rows`. Omits rows that were created and
+/// deleted again, and keys that fail `keys::may_be_scanned`.
 #[derive(Debug, Default)]
 struct Ordered {
     places: BTreeMap<Key, usize>,
@@ -170,8 +170,7 @@ impl Changes {
         rows.filter(|(_, row)| !row.is_gone()).map(|(key, row)| (key, &row.change)).collect()
     }
 
-    /// Returns the changes of a family in key order. Each row is inserted into the sorted keys only once, by the first
-    /// scan of its family after the row was added.
+    /// Returns the changes of a family in key order. Sorts only the rows that were added since the family's last scan.
     pub(super) fn in_order(&self, family: Family) -> InOrder<'_> {
         let ordered = &self.ordered[family as usize];
         // A scan may start inside another scan, which still borrows `ordered`. No row can have been added in

@@ -3,7 +3,7 @@
 //! ```text
 //! <path>/current        names the directory in use; replaced by rename
 //! <path>/tables-<n>/    a database
-//! <path>/incoming…      left by a crash during an installation; removed at open
+//! <path>/incoming…      left by a crash; removed at open
 //! ```
 //!
 //! Writes bypass RocksDB's write-ahead log, so they are durable only after a flush. All families are flushed
@@ -38,7 +38,7 @@ const MARKER: &str = "current";
 
 const PREFIX: &str = "tables-";
 
-/// How many rows an iterator steps over to reach a key before it seeks instead.
+/// How many rows `Steps::get` steps over to reach a key before it seeks instead.
 const ROWS_PASSED_MAX: usize = 12;
 
 /// How many consecutive deleted rows and tombstones a lookup with [`Db::brief_owed_steps`] skips before it gives up.
@@ -77,7 +77,7 @@ impl Db {
     pub(crate) fn open(directory: &Path) -> Result<Self, OpenError> {
         let rocks = DB::open_cf_descriptors(&options::database(), directory, options::families()?).map_err(
             |error| {
-                // RocksDB has no error code for this. Its message names the lock file.
+                // RocksDB has no error code for a database that is in use, but its message names the lock file.
                 if error.as_ref().contains("/LOCK") {
                     OpenError::InUse(directory.to_path_buf())
                 } else {
@@ -138,7 +138,7 @@ impl Db {
     }
 
     fn owed_steps_with(&self, mut options: ReadOptions) -> Result<Steps<'_>, StoreError> {
-        // Otherwise a seek would skip the tombstones of all following prefixes until it finds a row.
+        // Stop at the end of the prefix. Otherwise a seek would skip the tombstones of later prefixes to find a row.
         options.set_prefix_same_as_start(true);
         let rows = self.rocks.raw_iterator_cf_opt(self.family(Family::Owed)?, options);
         Ok(Steps { rows, at: None, is_by_prefix: true })
@@ -155,7 +155,7 @@ impl Db {
         self.rocks.cf_handle(family.name()).ok_or_else(missing)
     }
 
-    /// Writes a batch atomically. It is not durable until the next flush; until then, the Raft log has the entries.
+    /// Writes a batch atomically. It is not durable until the next flush.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), StoreError> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
@@ -204,7 +204,7 @@ impl Db {
         Ok(())
     }
 
-    /// Flushes, and then hard-links all files into `directory`, which must not exist.
+    /// Flushes, and then copies the database to `directory`, which must not exist. Uses hard links where possible.
     pub(crate) fn checkpoint(&self, directory: &Path) -> Result<(), StoreError> {
         Ok(Checkpoint::new(&self.rocks)?.create_checkpoint(directory)?)
     }
@@ -337,7 +337,7 @@ impl Snapshot<'_> {
 }
 
 impl Snapshot<'_> {
-    /// Like [`Self::for_each`], but stops when `visit` fails, and does not evict the cached blocks that queries use.
+    /// Like [`Self::for_each`], but stops when `visit` fails, and does not fill RocksDB's cache, which queries need.
     pub(crate) fn try_for_each<E: From<StoreError>>(
         &self,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
@@ -439,7 +439,7 @@ impl Drop for Incoming<'_> {
     }
 }
 
-/// Removes the directory of a database that has been replaced and closed.
+/// Removes the directory of a database that is no longer needed. A failure is only logged.
 pub(crate) fn remove(directory: &Path) {
     // Anything that remains is removed at the next open.
     if let Err(error) = fs::remove_dir_all(directory) {
@@ -450,7 +450,8 @@ pub(crate) fn remove(directory: &Path) {
     }
 }
 
-/// Returns the options for reading `from..end`. A range within one prefix reads only the files that have that prefix.
+/// Returns the options for reading `from..end`. For owed rows within one prefix, they let RocksDB skip the files
+/// that lack the prefix.
 fn range_options(from: &[u8], end: Key) -> ReadOptions {
     let is_in = |prefix: &[u8]| !end.is_empty() && end <= keys::prefix_end(prefix);
     let one_prefix = from.get(..OWED_PREFIX_LEN).is_some_and(is_in);
@@ -521,7 +522,7 @@ fn sync_directory(directory: &Path) -> io::Result<()> {
 pub(crate) trait Read {
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Calls `look` with the value of a key, without copying a value that is in memory.
+    /// Calls `look` with the value of a key. Unlike `get`, this may avoid copying the value.
     fn with_value<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
         Ok(self.get(key)?.map(|bytes| look(&bytes)))
     }

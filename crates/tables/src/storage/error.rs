@@ -13,7 +13,7 @@ pub enum OpenError {
         .0.display()
     )]
     InUse(PathBuf),
-    /// The tables are at a level that this version does not know.
+    /// The tables are at a higher level than this version supports.
     #[error(
         "{} holds tables of version {found}, but this program reads up to {known}: start the newer carillon that \
          wrote them",

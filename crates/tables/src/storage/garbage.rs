@@ -1,6 +1,6 @@
 //! Estimates how much deleted data a column family's files hold, and runs the compactions that remove it.
 //!
-//! RocksDB compacts a level only when writes have filled it. Without writes, deleted rows would stay on disk forever.
+//! RocksDB's own compactions are driven by writes. Without writes, deleted rows may stay on disk indefinitely.
 
 use std::time::{Duration, SystemTime};
 
@@ -22,7 +22,7 @@ pub(crate) struct Usage {
     pub(crate) bytes: u64,
     /// Rows in those files, including those that were deleted or overwritten later.
     pub(crate) values: u64,
-    /// Tombstones, in files and in memory.
+    /// Tombstones in the files and in the active memtable.
     pub(crate) deletions: u64,
     pub(crate) blob_bytes: u64,
     /// Bytes of blobs that no table file refers to.

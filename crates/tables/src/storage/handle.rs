@@ -1,9 +1,9 @@
 //! [`Tables`], the handle through which the committed tables are read.
 //!
-//! Other modules of this crate add their queries to [`Tables`]. A query sees the tables at one log position, and its
-//! cost is bounded by its `limit` or by the size of its result.
+//! Other modules of this crate add their queries to [`Tables`]. A read of the view or of a snapshot sees the tables at
+//! one log position. Commits wait for reads of the view, so those must be short.
 //!
-//! Queries do not return errors. If reading the local database fails, the query returns an empty result and
+//! Most queries return no errors. If reading the local database fails, the query returns an empty result and
 //! [`Tables::failure`] reports the error. The node must then exit.
 
 use std::{
@@ -25,8 +25,7 @@ use super::{
     view::View,
 };
 
-/// A read-only handle to the committed tables. It is cheap to clone, and a read waits at most for one batch to be
-/// written.
+/// A read-only handle to the committed tables. It is cheap to clone. Reads wait while a commit is written.
 #[derive(Clone, Debug)]
 pub struct Tables {
     shared: Arc<Shared>,
@@ -77,7 +76,7 @@ impl Tables {
         self.shared.waits_since.lock().map(|since| since.elapsed())
     }
 
-    /// Returns and resets the counts of accepted pushes and of terminals that reached each state, by app.
+    /// Returns and resets the counts by app and receipt kind: of pushes for `Accepted`, and otherwise of terminals.
     pub fn take_tally(&self) -> Vec<(AppId, ReceiptKind, u64)> {
         let tally = std::mem::take(&mut *self.shared.tally.lock());
         tally.into_iter().map(|((app, kind), count)| (app, ReceiptKind::from_code(kind), count)).collect()

@@ -1,5 +1,4 @@
-//! Caches the terminals of an alias, which take a database scan to read. An alias is cached when a bundled
-//! push is addressed to it.
+//! Caches the registered terminals of aliases that pushes are addressed to. Reading them takes a database scan.
 
 use std::hash::{Hash, Hasher};
 
@@ -17,7 +16,7 @@ const ALIAS_LEN_MAX: usize = 96;
 #[derive(Debug, Default)]
 pub(crate) struct Devices {
     by_alias: IndexMap<(AppId, InlineText), TerminalSet, RandomState>,
-    /// The index of the entry that is replaced next.
+    /// The index of the entry that was evicted last. Evictions cycle through the indexes.
     victim: usize,
 }
 

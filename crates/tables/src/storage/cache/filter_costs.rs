@@ -1,7 +1,7 @@
 //! Estimates how many rows a push to a topic writes, so that the proposer can limit such pushes in one log entry.
 //!
-//! Apply updates the estimate of a filter with many subscribers when it changes or reads the filter, and a
-//! new leader loads all estimates in steps. The estimates affect only how commands are divided among entries.
+//! Apply updates a filter's estimate when it adds a subscriber or reads the subscribers from the tables. A new leader
+//! loads all estimates in steps. The estimates affect only how commands are divided among entries.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ use crate::storage::{
 
 /// A filter with at most this many subscribers gets no estimate.
 const FEW: u64 = 8;
-/// The highest cost of a filter's subscribers in one block, in rows. Many subscribers cost no more, because a push
-/// stores them in the block's bitmaps.
+/// The highest cost of a filter's subscribers in one block, in rows. Further subscribers add no rows, because a broad
+/// push stores them in the block's bitmaps.
 const ROWS_PER_BLOCK_MAX: u64 = 64;
 /// When an app has estimates for this many filters, all of them are discarded.
 const FILTERS_PER_APP_MAX: usize = 100_000;

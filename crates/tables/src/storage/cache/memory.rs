@@ -42,7 +42,7 @@ pub(crate) struct Subscribers {
 /// Apply's caches. Queries read only `devices` and `filter_costs`.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    /// All wildcard filters that have a subscriber.
+    /// All non-shared wildcard filters that have a subscriber.
     pub(crate) wildcards: Wildcards,
     /// The decoded login configuration, and the value of `LoginCounts::changes` when it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,

@@ -1,5 +1,4 @@
-//! Caches the numbers of registered terminals by id. A terminal is cached when a bundled push is addressed to
-//! it.
+//! Caches the numbers of registered terminals that pushes address by id.
 //!
 //! The row cache has them too, but a lookup there causes several CPU cache misses.
 

@@ -1,4 +1,4 @@
-//! Caches the decoded blocks of the opt-out indexes, which apply consults for every push to a user.
+//! Caches the decoded blocks of the opt-out indexes, against which apply checks the audiences of pushes.
 
 use roaring::RoaringBitmap;
 

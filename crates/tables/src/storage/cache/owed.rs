@@ -1,4 +1,4 @@
-//! Caches the owed rows of terminals and of blocks. Cached rows stay until a row of the same terminal or block changes.
+//! Caches the owed rows of terminals and of blocks. Changing a row evicts all rows of its terminal or block.
 //!
 //! The leader reads these rows repeatedly. It reads the few rows of a block for every terminal of that block
 //! that connects. It reads a terminal's own rows when the terminal connects or acknowledges pushes. If an
@@ -98,7 +98,8 @@ fn shard_of([.., last]: Prefix) -> usize {
 }
 
 impl CachedPrefix {
-    /// Reads all rows under a prefix of [`OWED_PREFIX_LEN`] bytes, or returns `Many` if there are too many.
+    /// Reads all rows under a prefix of [`OWED_PREFIX_LEN`] bytes. Returns `Many` if there are too many, or if the
+    /// cursor gives up on skipping deleted rows.
     pub(crate) fn read(all: &Key, end: &Key, rows: &mut Steps<'_>) -> Result<Self, StoreError> {
         let mut bytes = Vec::new();
         let mut len = 0;

@@ -9,7 +9,7 @@ const RECENT_MAX: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct ProfileChanges {
-    /// The number of changes since the tables were opened.
+    /// The number of changes recorded so far, including those that are no longer in `recent`.
     count: u64,
     recent: VecDeque<TerminalNo>,
 }

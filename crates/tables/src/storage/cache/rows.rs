@@ -20,8 +20,8 @@ const ROW_LEN_MAX: usize = 256;
 type Known = Option<Value>;
 
 /// A cache with two generations. When `young` is full, it replaces `old` and starts empty. A row that is used
-/// moves to the young generation, whose entries take precedence. Rows that were cached together are
-/// neighbours in memory.
+/// moves to the young generation, whose entries take precedence. The maps are `IndexMap`s, so that rows
+/// that were cached together are neighbours in memory.
 #[derive(Debug, Default)]
 pub(crate) struct RowCache {
     young: IndexMap<Key, Known, RandomState>,

@@ -5,9 +5,9 @@
 //! pushes do not fit in the block cache. So a reader that has loaded the sets of a run stores the counts
 //! here, in a twentieth of the space. A later reader skips the run if the count for its terminal is 0.
 //!
-//! A count of 0 stays valid, because no terminal becomes pending again and new pushes sort after all runs. Other counts
-//! are valid until one of the sets changes. Only a late audience (one that is resolved after the push was accepted) can
-//! add a row inside a run, and that run is then removed.
+//! A count of 0 stays valid, because no terminal becomes pending again. Other counts are valid until one of the sets
+//! changes. Only a late audience (one that is resolved after the push was accepted) can add a row inside a run, and
+//! that run is then removed.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -76,7 +76,7 @@ impl Run {
 }
 
 impl Runs {
-    /// Marks the runs that contain these blocks of pushes as outdated, because their sets may have changed.
+    /// Marks a run as outdated if it contains the owed row of one of these blocks, whose sets may have changed.
     pub(crate) fn changed<'a>(&mut self, blocks: impl Iterator<Item = &'a (PushId, u16)>) {
         if self.runs.is_empty() {
             return;

@@ -1,12 +1,11 @@
-//! An in-memory tree of each app's wildcard filters. It is the only part of the subscription index that must be in
-//! memory.
+//! An in-memory tree of each app's wildcard filters, for finding those that match a topic.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::AppId;
 use fabric_core::subscriptions::FilterTree;
 
-/// The wildcard filters that have a subscriber, by app.
+/// The non-shared wildcard filters that have a subscriber, by app.
 #[derive(Debug, Default)]
 pub(crate) struct Wildcards {
     apps: BTreeMap<AppId, FilterTree<Arc<str>>>,
