@@ -70,8 +70,7 @@ pub(crate) fn may_be_in_flight(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -
         return Ok(false);
     }
     let Some(handed) = txn.handed.as_ref().filter(|handed| handed.terminals.contains(no)) else {
-        // The command does not say what this terminal was handed: the leader expected no change of user when it
-        // proposed it, and a concurrent command has caused one.
+        // The command does not say which pushes this terminal was handed, so assume that it has this one.
         return Ok(true);
     };
     let waves = push.by_wave(txn, &RoaringBitmap::from([no.0]))?;

@@ -1,5 +1,5 @@
-//! Stores the members of waves that were chosen by language or time zone. A terminal's language and zone can change, so
-//! the members cannot be recomputed.
+//! Stores the members of the waves of a localized push. They cannot be recomputed, because they depend on data that can
+//! change, such as a terminal's language and time zone.
 //!
 //! A wave has one set in each block, and the set's key contains its highest member. The search for a
 //! terminal's wave starts at the key with the terminal's own number, which skips the earlier waves of a paced

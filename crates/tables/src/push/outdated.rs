@@ -2,8 +2,7 @@
 //! key, which would have replaced it, was [dismissed](super::enough) before it arrived.
 //!
 //! The dismissal cannot name the older push, because a settled push is in no index by collapse key. So the
-//! newer push is indexed until it is purged. It is looked up when the terminal asks about the pushes that it
-//! shows.
+//! newer push is indexed until it is purged. The index is read when the terminal asks about the pushes that it shows.
 
 use cluster_proto::{Feature, PushId, State, TerminalNo, rows::AudienceRow};
 use roaring::RoaringBitmap;
@@ -22,8 +21,8 @@ use crate::{
 const EXAMINED_MAX: usize = 16;
 
 impl Tables {
-    /// Returns whether the terminal has received this push, and a later push with the same collapse key was
-    /// dismissed for the terminal.
+    /// Returns whether the push was sent or delivered to the terminal, and a later push with the same collapse key was
+    /// dismissed for the terminal. Examines only the newest dismissed pushes.
     pub fn is_outdated(&self, push: PushId, no: TerminalNo) -> bool {
         let has_enough = self.view().agreed.has_enough;
         has_enough && self.query_push(push, |view, push| is_outdated(view, push, no)).unwrap_or(false)

@@ -26,7 +26,7 @@ pub struct Unfinished {
 }
 
 impl Tables {
-    /// Returns the pushes whose release waits for its next wave and is not held, earliest due first.
+    /// Returns the pushes in the release queue, earliest due first. Held pushes are not in that queue.
     pub fn scheduled(&self) -> Vec<PushId> {
         self.query(waiting)
     }
@@ -65,7 +65,7 @@ fn waiting(tables: &impl Read) -> Result<Vec<PushId>, StoreError> {
     release::due(tables, None, u64::MAX, usize::MAX)
 }
 
-/// Holds every release that is due, and returns those pushes.
+/// Holds the queued releases that may be due for a terminal, and returns those pushes.
 pub(crate) fn hold(txn: &mut Txn<'_>) -> Result<Vec<PushId>, StoreError> {
     let mut held = Vec::new();
     for push in waiting(txn)? {

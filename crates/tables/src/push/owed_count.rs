@@ -28,8 +28,7 @@ pub(super) fn get(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> 
     Ok(count)
 }
 
-/// Adds a new pending push to a terminal's count. The caller must have checked the backlog's limit, which caches the
-/// previous count.
+/// Adds a new pending push to a terminal's count. The previous count must be cached, as it is right after `get`.
 #[inline]
 pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
     debug_assert!(txn.memory.owed(no).is_some(), "the limit of the backlog was not checked");

@@ -19,7 +19,8 @@ use crate::{
 pub struct OwedCount {
     /// The number of pushes that are pending for at least one released terminal.
     pub pushes: u64,
-    /// The number of released, pending terminals, summed over those pushes.
+    /// The number of released, pending terminals, summed over those pushes. Both counts can be too low if terminals
+    /// have settled without being released.
     pub deliveries: u64,
 }
 
@@ -28,9 +29,8 @@ pub struct OwedCount {
 pub struct PendingCount {
     pub by_app: BTreeMap<AppId, OwedCount>,
     after: Option<Key>,
-    /// The bundles that were counted and whose pushes expire at different times. When the first push of such
-    /// a bundle expires, the bundle's key in the expiry queue moves to a later page, where it must not be
-    /// counted again.
+    /// The counted ids that may appear again under a later key of the expiry queue, and must not be counted twice. For
+    /// example, a bundle's key moves when only some of its pushes expire.
     moving: BTreeSet<PushId>,
 }
 

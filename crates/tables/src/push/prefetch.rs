@@ -42,12 +42,12 @@ use crate::storage::{
 /// sets is cheaper. Must not exceed `AT_ONCE_MAX`, above which settling through the sets may defer deleting the rows.
 const BY_ROWS_MAX: u64 = stale_rows::AT_ONCE_MAX;
 
-/// The most rows that one command takes, which need about 30 MiB. When all terminals of an edge reconnect, one batch of
-/// receipts names about 100,000.
+/// A command stops prefetching at this many rows, which need about 30 MiB. When all terminals of an edge reconnect, one
+/// batch of receipts names about 100,000.
 const TAKEN_ROWS_MAX: usize = 256 * 1024;
 
-/// Identifies a group of terminals: those of one push and block that move to one state. A command takes rows
-/// for each group at most once.
+/// Identifies a group of terminals: those of one push and block that move to one state. A command prefetches rows for
+/// each group at most once.
 type Settling = (PushId, u16, State);
 
 /// Records which owed rows were deleted in advance (*taken*) for the receipts of one command. The default has none.
@@ -63,16 +63,17 @@ impl PrefetchedRows {
     /// Looks up and deletes the owed rows for `receipts` in one pass. The caller must then settle each receipt, in
     /// order, and call [`Self::finish`].
     pub(crate) fn take(txn: &mut Txn<'_>, receipts: &[Receipt]) -> Result<Self, StoreError> {
-        // Edges send receipts in strictly ascending order, which ensures that no push and outcome occurs twice.
+        // Prefetch only if the receipts strictly ascend, as edges send them. Then no pair of push and outcome occurs
+        // twice.
         if !receipts.is_sorted_by(|one, other| (one.push, one.outcome) < (other.push, other.outcome)) {
             return Ok(Self::default());
         }
         let mut pushes = Vec::with_capacity(receipts.len());
         let mut wanted = Wanted::default();
         for of_push in receipts.chunk_by(|one, other| one.push == other.push) {
-            // Take no rows if one of the push's receipts is large. That receipt may defer the deletion of its
-            // rows (see `stale_rows`), and the result must not depend on whether another receipt has taken
-            // some of them.
+            // Prefetch no rows for a push that has several receipts if one of them is large. That receipt may defer the
+            // deletion of its rows (see `stale_rows`), and the result must not depend on whether another receipt has
+            // taken some of them.
             if of_push.len() > 1 && of_push.iter().any(|receipt| receipt.terminals.len() > BY_ROWS_MAX) {
                 pushes.resize(pushes.len() + of_push.len(), None);
                 continue;
@@ -160,7 +161,7 @@ impl Wanted {
     /// Adds the rows for a receipt, and returns its push if that was read.
     fn add(&mut self, txn: &Txn<'_>, receipt: &Receipt) -> Result<Option<PushRow>, StoreError> {
         let &Receipt { push, outcome, ref terminals } = receipt;
-        // A receipt from a single terminal is usually for a small push, which has no such rows.
+        // Skip a receipt from a single terminal. It is usually for a small push, which has nothing to prefetch.
         let Some(state) = outcome.state().filter(|_| terminals.len() > 1) else { return Ok(None) };
         // Do not reuse the row of a push with a plan: receipts for its other waves may change it first.
         let Some(StoredPush::Row(row)) = txn.find_push(push)? else { return Ok(None) };

@@ -29,7 +29,7 @@ use crate::{
 pub struct PushSource {
     /// Who sent the push, and to whom. `None` for a terminal's message, and for a push that was accepted below level 8.
     pub provenance: Option<Provenance<'static>>,
-    /// Whether a terminal or a bridge published the message.
+    /// Whether a terminal or a bridge published the message. `false` for a push that was accepted below level 8.
     pub is_from_terminal: bool,
     pub has_late_audience: bool,
 }

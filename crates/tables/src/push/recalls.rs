@@ -31,7 +31,7 @@ const FORGET_PAGES: [usize; 4] = [1, 32, 1_024, 16 * 1024];
 const FORGET_DISMISSALS_MAX: usize = 4_096;
 
 impl Tables {
-    /// Returns whether terminals should stop showing a push.
+    /// Returns whether a push was recalled. A dismissal does not count.
     pub fn is_recalled(&self, push: PushId) -> bool {
         self.query_push(push, is_recalled).unwrap_or(false)
     }
@@ -151,9 +151,9 @@ pub(super) fn record(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Deletes the oldest recalls, and stops at the first whose push is not purged yet. This is cheaper than
-/// looking for a recall of every purged push. A recalled push soon settles and is purged after the retention
-/// time, so it delays the deletion of later recalls by about that long at most.
+/// Deletes old dismissals and the oldest recalls. Stops at the first recall whose push is not purged yet, which is
+/// cheaper than looking for a recall of every purged push. A recalled push soon settles and is purged after the
+/// retention time, so it delays the deletion of later recalls by about that long at most.
 pub(crate) fn forget_purged(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     dismissals::trim(txn, FORGET_DISMISSALS_MAX)?;
     for limit in FORGET_PAGES {

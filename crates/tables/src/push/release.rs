@@ -1,11 +1,11 @@
 //! Releases a push according to its plan (a schedule, a pace or stages).
 //!
-//! Such a push is stored like any other, with a fixed audience, but its owed rows are marked as held. A *wave* releases
-//! one slice of the audience. It gets a push id of its own when it is released, so that id order is dispatch order.
-//! Edges know the push only by that id, and know nothing of plans. [`PushSets::open`] finds the push by any of its ids.
+//! Such a push is stored like any other, but its owed rows are marked as held. A *wave* releases one part of the
+//! audience. It gets a push id of its own when it is released, so that id order is dispatch order. Edges deliver the
+//! push under that id, and know nothing of plans. [`PushSets::open`] finds the push by any of its ids.
 //!
-//! Waves are computed from the plan, the entry's time and the tables alone. The leader only proposes that it is time to
-//! continue.
+//! Apply computes the waves. The leader proposes that it is time to continue, and supplies the number of terminals
+//! reached if a stage depends on it.
 
 use cluster_proto::{
     AppId, Feature, PushId, State, TerminalNo,
@@ -63,7 +63,8 @@ impl Tables {
         })
     }
 
-    /// Returns when a push was released under this id, its own or a wave's, as a true time.
+    /// Returns when the wave `id` was released, as a true time. For a push's own id, or a wave without a recorded time,
+    /// returns when the push was accepted.
     pub fn released_at_ms(&self, id: PushId) -> Option<u64> {
         self.query_push(id, |view, push| released_at_ms(view, id, push))
     }
@@ -262,7 +263,7 @@ pub(crate) fn follow_time(
     Ok(next)
 }
 
-/// Returns whether the push may already have been released to a terminal.
+/// Returns whether the release has begun. A staged release counts as begun only once its first stage is complete.
 fn has_begun(sets: &PushSets) -> bool {
     sets.row.release.is_none_or(|release| release.next > 0 || release.phase == ReleasePhase::Done)
 }
@@ -590,7 +591,7 @@ fn advance_to(
     let Some(release) = sets.row.release else { return Ok(()) };
     let beyond = writer.by_user.first_beyond_step(txn, sets, release.next)?;
     if let Some((beyond, planned)) = beyond.zip(last).filter(|(beyond, planned)| beyond <= planned) {
-        // The wave is cut short to limit the reads of users. Shorten the interval too, to keep the pace.
+        // End the wave early, to limit how many users one step reads. Shorten the interval too, to keep the pace.
         interval_ms = interval_ms.saturating_mul((beyond - release.next).into())
             / (u64::from(planned - release.next) + 1);
         (last, is_last) = (Some(beyond - 1), false);

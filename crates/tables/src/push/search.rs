@@ -19,7 +19,7 @@ use crate::storage::{
     view::View,
 };
 
-/// The number of rows in a run. It is small in debug builds, so that tests produce runs.
+/// The most rows in a new run. It is small in debug builds, so that tests produce runs.
 const RUN_LEN: usize = if cfg!(debug_assertions) { 3 } else { 63 };
 
 /// Returns how many runs a [`Search`] may cache in attempt number `turn`, counted from 1. The limit grows, so
@@ -165,8 +165,8 @@ impl<'a> OwedRows<'a> {
     }
 }
 
-/// Returns the cached rows under the prefix `all`, or reads and caches them. The caller holds the view's
-/// lock, so no commit can make the rows outdated in between.
+/// Returns the cached rows under the prefix `all`, or reads and caches them. An empty result is cached only if
+/// `is_kept_empty`. The caller holds the view's lock, so no commit can change the rows in between.
 fn cached(
     view: &View,
     all: &Key,

@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// Writes the row, and moves a push with nothing pending to the retention queue.
+    /// Writes the row. A push with nothing pending moves to the retention queue, unless it awaits its audience.
     pub(crate) fn close(mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         self.finish(txn)?;
         match self.home {
@@ -58,9 +58,9 @@ impl PushSets {
         Ok(())
     }
 
-    /// Removes settled terminals from the `collapsing` set. If nothing is pending, marks the push as settled
-    /// and moves it from the expiry queue to the retention queue. A bundle maintains the queue entries of its
-    /// pushes itself.
+    /// Removes settled terminals from the `collapsing` set. If the audience is resolved and nothing is pending, marks
+    /// the push as settled and moves it from the expiry queue to the retention queue. A bundle maintains the queue
+    /// entries of its pushes itself.
     fn finish(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         debug_assert!(self.is_conserved(), "the states of push {} do not add up to its audience", self.id);
         if self.row.collapsing {

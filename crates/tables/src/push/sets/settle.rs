@@ -1,4 +1,4 @@
-//! Applies receipts to a push: changes of state, and reports from applications.
+//! Changes the states of a push's terminals, and records their application receipts.
 
 use cluster_proto::{
     AppReceipt, PushId, State, TerminalNo, TerminalSet,
@@ -24,7 +24,8 @@ use crate::{
 };
 
 impl PushSets {
-    /// Moves those of `terminals` whose state allows it to `state` (I4).
+    /// Moves those of `terminals` whose state allows it to `state` (I4). If `state` says that the push never arrived,
+    /// deferred sign-outs take precedence, and terminals that may have the push settle as sent instead.
     pub(crate) fn settle(
         &mut self,
         txn: &mut Txn<'_>,
@@ -167,7 +168,7 @@ fn says_unsent(state: State) -> bool {
     !matches!(state, State::Delivered | State::Sent)
 }
 
-/// Splits a row into the properties that locate a small push's index rows and the mutable audience.
+/// Splits a small push's row, so that its audience can be changed while the `SmallIndex` borrows other fields.
 fn parts<'a>(
     push: PushId,
     is_young: bool,

@@ -45,8 +45,8 @@ pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -
     WakeSet::Written.add(txn, push.id, &pending)
 }
 
-/// Applies `ConnectionsLost`: records that any push up to `upto` may have been written to `terminals`. Once
-/// the entry's budget is spent, `keep_highest` is skipped, so a terminal may be in several rows of its block.
+/// Records that any push up to `upto` may have been written to `terminals`. Once the entry's budget is spent,
+/// `keep_highest` is skipped, so a terminal may be in several rows of its block.
 pub(crate) fn record_lost(
     txn: &mut Txn<'_>,
     terminals: &TerminalSet,
@@ -77,7 +77,7 @@ fn keep_highest(
     let (mut outdated, mut rows) = (Vec::new(), 0);
     txn.scan_prefix(&keys::lost_in_block(block), &mut |key, bytes| {
         let (last, recorded) = (keys::push_in(key)?, decode_set(key, bytes)?);
-        // A set takes two bytes for each terminal, and at most 8 KiB.
+        // Charge one row for every 512 bytes. A set takes two bytes for each terminal, and at most 8 KiB.
         rows += recorded.len().min(4_096).div_ceil(256) as usize;
         if last >= upto {
             *part -= recorded;
@@ -90,7 +90,7 @@ fn keep_highest(
     })?;
     txn.budget.charge(rows);
     for (last, terminals) in outdated {
-        // An empty set is deleted.
+        // `set_mut` deletes the row if its set becomes empty.
         *txn.set_mut(keys::lost_connections(block, last))? -= terminals;
     }
     Ok(())
@@ -143,7 +143,7 @@ pub(crate) fn among(
     Ok(written)
 }
 
-/// Deletes the `Written` sets of purged `pushes`, which must ascend. Returns how many rows there were.
+/// Deletes the `WakeSet::Written` rows of purged `pushes`, which must ascend. Returns how many there were.
 pub(crate) fn forget(txn: &mut Txn<'_>, pushes: &[PushId]) -> Result<usize, StoreError> {
     let ends = pushes.first().zip(pushes.last()).filter(|(first, _)| may_have_any(txn, **first));
     let Some((first, last)) = ends else { return Ok(0) };
