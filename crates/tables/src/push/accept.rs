@@ -1,4 +1,4 @@
-//! Stores a new push whose audience has been resolved, puts it into its queues, and notifies the leader.
+//! Stores a new push, puts it into its queues, and notifies the leader.
 //!
 //! A terminal's PUBLISH without subscribers uses up a push id, but is not stored.
 
@@ -273,9 +273,9 @@ pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     TerminalSet::new()
 }
 
-/// Puts a new push into the expiry and release queues, and stores its audience unless that is resolved later.
-/// Applies opt-outs here only if the push has no waves. Returns the pending terminals, and whether there are
-/// older pushes with the same collapse key to replace.
+/// Puts a new push into the expiry and release queues that it needs, and stores its audience unless that is resolved
+/// later. Applies opt-outs here only if the push has no waves. Returns the pending terminals, and whether the push is
+/// now marked as having older ones with its collapse key to replace.
 fn begin(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

@@ -11,7 +11,7 @@
 //! the writing is [deferred](crate::deferred), and the block keeps its row until then.
 //!
 //! # Release plans
-//! A push with a plan is pending for its whole audience, but owed only to the released terminals, under the ids of
+//! A push with a plan is pending for its whole audience, but delivered only to the released terminals, under the ids of
 //! their waves. In a sparse block, a terminal's row moves to the wave's id when it is released. Any other block keeps
 //! one row, however many waves there are, and the reader looks up the terminal's wave ([`waves::with_terminal`]).
 
@@ -138,7 +138,7 @@ pub(super) fn accept(
     Ok(vec![(State::Pending.code(), len)])
 }
 
-/// Settles terminals of one block and deletes their owed rows. Returns the terminals whose state changed.
+/// Settles terminals of one block, and updates `counts` and the owed rows. Returns the terminals whose state changed.
 pub(super) fn settle(
     txn: &mut Txn<'_>,
     ahead: &mut PrefetchedRows,
@@ -194,7 +194,7 @@ fn update_owed_after_settling(
     Ok(())
 }
 
-/// Runs a deferred [`make_sparse`], unless a receipt has made the block sparse in the meantime.
+/// Runs a deferred [`make_sparse`], unless the block's row has been removed in the meantime.
 pub(super) fn make_sparse_late(
     txn: &mut Txn<'_>,
     index: Index,
@@ -231,7 +231,7 @@ pub(super) fn update_owed_after_wave(
     let sets = txn.block(index.push, block)?;
     if index.has_own_rows(txn, block, sets.audience.len(), sets.pending.len())? {
         let pending = &(&sets.audience & pending);
-        // Until now, the rows were held under the push's own id.
+        // Move the rows from the push's own id to the wave's id.
         for no in pending {
             txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), index.push));
         }

@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns those of `terminals` whose users have reached one of these caps.
+    /// Returns those of `terminals` that have reached one of these caps, or whose users have.
     pub fn capped(&self, app: AppId, caps: &[Cap], terminals: &TerminalSet) -> TerminalSet {
         if caps.is_empty() {
             return TerminalSet::new();

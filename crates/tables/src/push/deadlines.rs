@@ -1,4 +1,4 @@
-//! Queues a fallback deadline whenever a push or wave is released.
+//! Queues the deadlines of pushes that have a fallback. A deadline normally starts when a push or wave is released.
 //!
 //! Pushes with an open deadline are indexed by their collapse key, for [`super::supersede`].
 
@@ -84,8 +84,8 @@ pub(crate) fn start_for_names(
     queue(txn, push, slice, Some(numbers), false)
 }
 
-/// Keeps a push that expires while it is held from handing over the users whom it names by alias. Does so by setting
-/// the count of names to 0. Must be called for every expiring push, before it is withdrawn.
+/// Keeps a push that expires while it is held from handing over the users whom it names by alias, by setting their
+/// stored count to 0. Must be called for every expiring push, before it is withdrawn.
 pub(super) fn stop_names_if_held(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::fallback_per_user(push.id);
     if push.is_held() && txn.agreed.has_rules && txn.get(&key)?.is_some() {

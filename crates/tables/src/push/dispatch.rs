@@ -53,8 +53,8 @@ impl Tables {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut found = Vec::new();
             for id in ids {
-                // A larger message can only be a terminal's QoS 1 or 2 PUBLISH. Skipping it unread keeps one call from
-                // reading many large payloads.
+                // Skip a large message unread, so that one call does not read many large payloads. Only a terminal's
+                // QoS 1 or 2 PUBLISH can be that large.
                 let may_have_qos_0 = |push: &PushSets| push.row.size <= MQTT_PACKET_LEN_DEFAULT as u64;
                 let push = PushSets::open(view, id)?.filter(may_have_qos_0);
                 let message = push.map(|push| push.message(view)).transpose()?.flatten();

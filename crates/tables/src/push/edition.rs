@@ -19,9 +19,10 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edition {
     pub message: Message,
-    /// The language of that text, or `default`. `None` if the push has no translations.
+    /// The language of `message`, or `default`. `None` if the push has no translations.
     pub language: Option<String>,
-    /// The terminal's release time in log time, and its current zone. `None` if the push has no local time.
+    /// When the push is due for the terminal, in log time, and the terminal's current zone. `None` if the push has no
+    /// local time.
     pub release: Option<(u64, String)>,
     /// When the push expires for the terminal, in log time.
     pub expires_at_ms: u64,

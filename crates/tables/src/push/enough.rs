@@ -98,7 +98,7 @@ pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> 
         return Ok(());
     }
     let by_push = receipts_of_entry(txn)?;
-    // An entry adds about one notice for each push. Removing up to twice as many keeps the queue short
+    // An entry adds about one dismissal notice for each push. Removing up to twice as many keeps their queue short
     // between purges.
     dismissals::trim(txn, 2 * by_push.len())?;
     for (id, receipts) in by_push {
@@ -170,7 +170,8 @@ fn receipts_of_entry(txn: &Txn<'_>) -> Result<BTreeMap<PushId, Receipts>, StoreE
     let mut by_push: BTreeMap<PushId, Receipts> = BTreeMap::new();
     let mut last_found: Option<StoredPush> = None;
     for ((_, push, code), terminals) in txn.noted.gains() {
-        // No bundled push has the option, and the receipts of a bundle tend to arrive together.
+        // Skip the lookup for a push in the bundle that was found last. No bundled push has the option, and the
+        // receipts of a bundle tend to arrive together.
         let is_bundled = matches!(&last_found, Some(StoredPush::Bundle(bundle)) if bundle.covers(push));
         if is_bundled || !Enough::Delivered.is_met_by(code) {
             continue;

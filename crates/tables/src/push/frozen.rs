@@ -17,8 +17,8 @@ use super::{
 };
 use crate::storage::{error::StoreError, txn::Txn};
 
-/// Stores `audience` and its index rows. Returns the pending terminals, and whether the push has older ones with its
-/// collapse key to replace.
+/// Stores `audience` and its index rows. Returns the pending terminals, and whether the push is now marked as having
+/// older ones with its collapse key to replace. A push with waves is not marked until a wave is released.
 pub(super) fn store(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

@@ -10,7 +10,7 @@
 //!
 //! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The range from
 //! 4 to 5 leaves room for wills, which cannot be refused. The refusal is what guarantees that no acknowledged message
-//! is dropped. The delay cannot, because it is only advice to the edge, and is lost when the edge's link is.
+//! is dropped. The delay is only advice to the edge, and is lost if the edge's link breaks.
 
 use cluster_proto::{
     AppId, PushId, TerminalNo,

@@ -66,7 +66,7 @@ pub(crate) fn remove(
 ) -> Result<(), StoreError> {
     txn.delete(keys::handed_out(push, target, no, packet_id));
     let key = keys::handed_out_set(push, target);
-    // A push in a bundle is small, and only broad pushes have these bitmaps.
+    // Skip the read for a push in a young bundle: it is small, and only broad pushes have bitmaps.
     if txn.has(Feature::ExactOutcomes)
         && !txn.is_in_young_bundle(push)
         && txn.existing_set_mut(key.clone())?.is_some()
@@ -77,8 +77,8 @@ pub(crate) fn remove(
     Ok(())
 }
 
-/// Returns the terminals and shares for which a session will resume a delivery of `push`. The result includes
-/// all such members of `terminals`, and may include others with nearby numbers.
+/// Returns the targets among `terminals` for which a session will resume a delivery of `push`. May also return such
+/// targets outside `terminals`.
 pub(crate) fn targets_around(
     tables: &impl Read,
     push: PushId,

@@ -9,8 +9,8 @@ use roaring::RoaringBitmap;
 use super::{recipients::Recipients, sets::PushSets};
 use crate::storage::{db::Read, error::StoreError, keys, txn::Txn, value::decode_set};
 
-/// Records the report as late if the terminal's user has changed since the push was released to it. Must be called for
-/// a terminal's first report of each kind.
+/// Records the report as late if the terminal has ever been signed out, and its user has changed since the push was
+/// released to it. Must be called for a terminal's first report of each kind.
 pub(crate) fn note(
     txn: &mut Txn<'_>,
     push: &PushSets,

@@ -97,8 +97,8 @@ pub struct FoundPushes {
 }
 
 impl Tables {
-    /// Returns up to `limit` pushes that match `query` and `is_wanted`, which receives a push's counts and the state of
-    /// the query's terminal. Does not delay commits.
+    /// Returns up to `limit` pushes that match `query` and `is_wanted`, which receives the `counts` and `state` of each
+    /// `FoundPush`. Does not delay commits.
     pub fn find_pushes(
         &self,
         query: &PushQuery,

@@ -115,9 +115,8 @@ fn times_in_use(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<Vec
     Ok(zones.in_use().filter_map(|index| local.groups.get(index)).map(|group| group.at_ms).collect())
 }
 
-/// Expires the waves of a push at a local time whose time to live has ended. Returns `true` if the push lives
-/// on in other zones. Returns `false` if the caller must expire the entire push, as for any push without a
-/// local time.
+/// Expires those waves of a push whose time to live has ended in their zones. Returns `true` if the push lives on in
+/// other zones. Returns `false` if the caller must expire the entire push, as for any push without a local time.
 pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
     let Some((local, ttl_ms)) = of(txn, push)? else { return Ok(false) };
     if push.row.release.is_some_and(|release| release.phase != ReleasePhase::Done) {
@@ -153,9 +152,9 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
     Ok(lives_on)
 }
 
-/// Returns the terminals that may have a push at a local time in flight, even if the command that expires the
-/// push does not list them. The leader may have built that command for the expiry of one zone, and then
-/// dispatched the push in other zones.
+/// For a push at a local time, returns the terminals that may have it in flight even if the command that expires it
+/// does not list them. The leader may have built that command for the expiry of one zone, and then dispatched the push
+/// in other zones.
 ///
 /// Returns none for a push that was accepted below level 9. The terminals would stay pending until the leader
 /// settles them, and for such a push the leader cannot tell which of them never got it.
@@ -165,7 +164,7 @@ pub(super) fn possibly_in_flight(txn: &Txn<'_>, push: &PushSets) -> Result<Roari
     }
     let released = push.released(txn, &push.all_in_state(txn, State::Pending)?)?;
     let waves = push.waves(txn)?;
-    // Terminals whose sessions have an unfinished delivery settle as sent anyway.
+    // Leave out the terminals whose sessions have an unfinished delivery, because they settle as sent anyway.
     let handed_out = push.handed_out(txn, &waves, &released)?;
     Ok(released - handed_out)
 }

@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-/// Settles the pushes that `terminals` are owed now, and defers what exceeds the entry's budget. `open` lists
-/// the terminals that are still connected. Returns how many deliveries were settled at once.
+/// Settles the pending pushes of `terminals` to which `cause` applies, and defers what exceeds the entry's budget.
+/// `open` lists the terminals that may still be connected. Returns how many deliveries were settled at once.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -161,8 +161,9 @@ impl<'a> Sweep<'a> {
         Ok(rest)
     }
 
-    /// Adds the pushes that terminal `no` is owed to `found`. `room` is the number of rows that may still be examined;
-    /// if it runs out, returns the key at which to continue.
+    /// Searches the young bundles and the own owed rows of terminal `no`, and adds to `found` the pushes that the
+    /// cut-offs may take. `room` is the number of rows that may still be examined; if it runs out, returns the key at
+    /// which to continue.
     fn find(
         &self,
         txn: &mut Txn<'_>,

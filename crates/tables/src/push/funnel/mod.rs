@@ -182,7 +182,7 @@ impl Funnel {
     }
 }
 
-/// Visits the ids of the pushes, oldest first.
+/// Visits the id of the push, or the ids of the campaign's pushes, oldest first.
 fn for_each_id(
     tables: &impl Read,
     app: AppId,
