@@ -50,8 +50,8 @@ pub struct DueApps {
 }
 
 impl Tables {
-    /// Returns apps with an item in `queue` before `before_ms`, in ascending order, or `None` until the queue is
-    /// indexed.
+    /// Returns the apps found so far to have an item in `queue` before `before_ms`, in ascending order. Returns `None`
+    /// if items are due but the index by app is incomplete.
     pub fn apps_due(&self, queue: Queue, before_ms: u64, known: &mut DueApps) -> Option<Vec<AppId>> {
         self.query(|view| {
             let Some(oldest) = due(view, queue, None, before_ms, 1)?.pop() else {
@@ -219,7 +219,7 @@ pub(crate) fn index_step(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreE
         let (page, rest) = deferred::page(txn, &queue.prefix(), cursor, txn.budget.items(ROWS_PER_INDEXED))?;
         txn.budget.charge(page.len() * ROWS_PER_INDEXED);
         for key in page {
-            // A held release never comes due.
+            // A held release never comes due, so it is not indexed.
             if keys::time_of(&key) != Some(u64::MAX) {
                 let app = owner(txn, queue, &key)?.unwrap_or(NO_APP);
                 txn.index_timer(app, &key);
@@ -232,7 +232,7 @@ pub(crate) fn index_step(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreE
     Ok(None)
 }
 
-/// Returns the app of an item, unless the item's push is gone.
+/// Returns the app of an item, or `None` if the item's push or terminal is gone or the queue is not indexed by app.
 pub(crate) fn owner(tables: &impl Read, queue: Queue, key: &[u8]) -> Result<Option<AppId>, StoreError> {
     let of_push = |push: Option<PushId>| {
         let found = push.map(|push| tables.find_push(push)).transpose()?.flatten();

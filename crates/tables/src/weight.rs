@@ -1,4 +1,5 @@
-//! Estimates the work of a command from its contents alone, in [rows](crate::storage::budget).
+//! Estimates the work of a command, in [rows](crate::storage::budget). `weight` uses only the command's contents; the
+//! methods of `Tables` add estimates from the stored data.
 //!
 //! The proposer limits the weight of a log entry. Work beyond the weight depends on the stored data, and must be
 //! charged to the entry's budget and deferred. Debug builds check that for every entry.
@@ -25,7 +26,7 @@ pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
 
 /// The weight of a command that changes a few rows.
 const SMALL: u64 = 4;
-/// The weight of opening or ending a session, or of changing the user of a terminal.
+/// The weight of opening or ending a session, of changing the user of a terminal, and of work of a similar size.
 const SESSION: u64 = 32;
 /// The weight of registering or changing a terminal, apart from its tags.
 const TERMINAL: u64 = 4;

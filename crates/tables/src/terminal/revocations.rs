@@ -74,8 +74,8 @@ fn revoked_until(view: &View, app: AppId, id: &TerminalId) -> Result<u64, StoreE
     Ok(read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0).max(of_app))
 }
 
-/// Returns the issue time for a new credential, in seconds since the epoch. It is later than every revocation, even one
-/// in this second, and not earlier than that of any previous credential.
+/// Returns the issue time for a new credential, in seconds since the epoch. It is later than every revocation of the
+/// terminal or its app, even one in this second, and not earlier than `row.issued_at`.
 pub(crate) fn credential_date(
     txn: &Txn<'_>,
     app: AppId,

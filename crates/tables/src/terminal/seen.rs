@@ -89,7 +89,8 @@ fn has_old(tables: &impl Read, true_ms: u64) -> Result<bool, StoreError> {
     Ok(has_old)
 }
 
-/// Returns the terminals in `part` (of one block) that were seen on the day of `now_ms` or the `days` before it.
+/// Returns the terminals in `part` (of one block) that were seen on the day of the true time `now_ms`, or in the `days`
+/// before it.
 pub(crate) fn within(
     tables: &impl Read,
     now_ms: u64,

@@ -41,8 +41,9 @@ pub(crate) fn inherited(
     Ok(attributes)
 }
 
-/// Resets a terminal's sign-in state, and notes the sign-out of the previous user if the app asks for one. Must be
-/// called when the alias of a registered terminal changes.
+/// Clears a terminal's user tag keys and signed-out flag, and notes the pushes that wait for its new user. If the app
+/// asks for it, also notes the sign-out of the previous user. Must be called when a registered terminal's alias
+/// changes.
 pub(super) fn alias_changed(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -60,8 +61,8 @@ pub(super) fn alias_changed(
     note_device(txn, app, after)
 }
 
-/// Records that a terminal's last revocation is not a sign-out, which some logins would survive. Must be called when a
-/// terminal is revoked.
+/// Records that a terminal's last revocation is not a sign-out, so that `is_only_signed_out` returns `false`. Must be
+/// called when a terminal is revoked other than by a sign-out.
 pub(crate) fn revoked(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<SignInRow>(&keys::sign_in(no))? {
         txn.put(keys::sign_in(no), &SignInRow { device_revoked_until: None, ..row });

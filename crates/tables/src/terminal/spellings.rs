@@ -54,7 +54,7 @@ fn is_active(txn: &Txn<'_>) -> bool {
     txn.has(Feature::UserIndex)
 }
 
-/// The alias as given, and its composed and decomposed spellings.
+/// The alias as given and, from level 8, its composed and decomposed spellings.
 pub(super) fn computed(txn: &Txn<'_>, alias: &str) -> Vec<String> {
     let mut all = vec![alias.to_owned()];
     if is_active(txn) && !alias.is_ascii() {

@@ -1,4 +1,5 @@
-//! Stores the wake address and the inbox secret of a terminal. A logout, a revocation or a deletion removes both.
+//! Stores the wake address and the inbox secret of a terminal. Its logout, revocation or deletion removes both. An
+//! address is *void* if it is still stored but no longer valid, as after a revocation of the whole app.
 //!
 //! A *native* address, that of a device application without a Carillon library, stays when its user leaves. Such an
 //! application could not register it again, and has no key or secret that the previous user could keep.
@@ -54,7 +55,7 @@ impl Tables {
         })
     }
 
-    /// Returns the terminal that has an address, even if that address is void.
+    /// Returns the terminal whose address is `target`, even if that address is void.
     pub fn terminal_with_address(&self, app: AppId, target: &Target) -> Option<TerminalNo> {
         self.query(|view| read(view, &keys::wake_target(app, target)))
     }
@@ -144,8 +145,8 @@ pub(crate) struct PreviousHolder {
     pub(crate) was_native: bool,
 }
 
-/// Stores a terminal's address. If another terminal had that address, returns that terminal. It loses the
-/// address and its inbox secret, because the device now uses a different terminal id.
+/// Stores a terminal's address, and returns the other terminal that had it, if any. That terminal loses the address and
+/// its inbox secret, because the device now uses a different terminal id.
 pub(crate) fn put(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -17,8 +17,8 @@ use crate::{
     storage::{error::StoreError, keys, txn::Txn},
 };
 
-/// Settles each push as delivered for its terminal. Ignores a wake that carried only a signal and not the message,
-/// because its terminal must still be able to fetch the push.
+/// Settles each push as delivered for its terminal, if a wake by webhook may have carried the message. A wake with only
+/// a signal does not count, because its terminal must still be able to fetch the push.
 pub(super) fn record(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -28,8 +28,8 @@ pub(super) fn record(
     for (id, no) in wakes {
         let Some(mut push) = PushSets::open(txn, id)?.filter(|push| push.row.app == app) else { continue };
         let terminal = RoaringBitmap::from([no.0]);
-        // A confirmation can arrive before the webhook's response is recorded, so the terminal's address
-        // counts too.
+        // A confirmation can arrive before the webhook's response is recorded, so it is also accepted if the terminal
+        // has a webhook address.
         let address = txn.read::<AddressRow>(&keys::wake_address(no))?;
         let is_of_webhook = address.is_some_and(|row| row.address.target.service() == Service::Webhook)
             || !WakeSet::AcceptedBy(Service::Webhook).among(txn, push.id, &terminal)?.is_empty();

@@ -139,7 +139,7 @@ pub(super) fn add(
     Ok(())
 }
 
-/// Returns the address that an attempt used, unless the terminal has registered again.
+/// Returns the address that an attempt used, unless it has since been replaced or removed.
 fn address_of(txn: &Txn<'_>, attempt: Attempt) -> Result<Option<AddressRow>, StoreError> {
     Ok(txn.read::<AddressRow>(&keys::wake_address(attempt.no))?.filter(|row| row.version == attempt.address))
 }

@@ -38,7 +38,7 @@ impl Tables {
         self.query(|view| Ok(view.with_value(&keys::wakes_by_default(app), |_| ())?.is_some()))
     }
 
-    /// Returns the apps that have ever used wakes or inboxes, in ascending order.
+    /// Returns the existing apps that have a `WakeAppRow`, in ascending order.
     pub fn waking_apps(&self) -> Vec<AppId> {
         self.query(|view| {
             let all =
@@ -52,8 +52,8 @@ impl Tables {
     }
 }
 
-/// Records that wakes are in use, and creates the app's `WakeAppRow` if it is missing. Must be called before any other
-/// wake row of the app is written.
+/// Records that wakes are in use, and creates the app's `WakeAppRow` if it is missing. Must be called before the app
+/// gets a wake address, an inbox or a job.
 pub(crate) fn enable(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if !std::mem::replace(&mut txn.agreed.has_wakes, true) {
         txn.put(keys::has_wakes(), &());

@@ -1,5 +1,5 @@
-//! Generates the commands that only replay tests use: signing keys, webhooks, application receipts, and an app that is
-//! created and deleted.
+//! Generates the commands that `entry_of_every_kind` adds to a random entry, such as those for signing keys, webhooks,
+//! application receipts, and an app that is created and deleted.
 
 use cluster_proto::{
     AppId, AppReceipt, Audience, Level, Message, PushId, PushKind, Qos, TerminalNo,
@@ -22,7 +22,8 @@ use rand::{RngExt as _, seq::IndexedRandom as _};
 use super::{Entry, Generator, TOPICS, id, message, store::accept};
 use crate::{ReleasePhase, receipts::StreamCursor};
 
-/// The number of terminal ids that the repeatedly created and deleted app draws from. The default app has them too.
+/// Roughly the number of terminal ids in the app that is repeatedly created and deleted. The default app has the same
+/// ids.
 const OTHERS: u32 = 20;
 const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -231,7 +232,7 @@ impl Generator {
         CommandBody::RecordReceipts { items: vec![receipt], steps: Vec::new() }
     }
 
-    /// Returns a command about drains. Successive turns cycle through the kinds.
+    /// Returns a command about drains or rebalances. Successive turns cycle through the kinds.
     fn order(&self, turn: u64) -> CommandBody {
         let [node, other] = [turn / 6, turn / 12].map(|n| cluster_proto::NodeId(n % 3 + 1));
         let (rate, terminals) = (turn as u32, 5);
@@ -281,7 +282,7 @@ impl Generator {
         }
     }
 
-    /// Returns a command that raises the level or, once it is raised, may change the time or the settings instead.
+    /// Returns a command that raises the level. From level 7, it may change the time or the settings instead.
     fn agreement(&mut self) -> CommandBody {
         let (owed, retained) = (self.rng.random_range(10..30), self.rng.random_range(2..6));
         // No leader proposes `SetTime` below level 7.

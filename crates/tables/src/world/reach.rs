@@ -72,8 +72,7 @@ pub fn change(turn: u64, at_ms: u64) -> CommandBody {
     }
 }
 
-/// Returns commands that, in successive turns, add an MQTT 3.1.1 bridge, report on it, sometimes change its address,
-/// and remove it.
+/// Returns one command per turn: it adds an MQTT 3.1.1 bridge, reports on it, changes its address, or removes it.
 pub fn bridge_of_level_8(turn: u64) -> CommandBody {
     let (name, terminal) =
         ("older".to_owned(), TerminalId::new(format!("bridge-older-{}", turn / 4)).unwrap());

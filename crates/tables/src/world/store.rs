@@ -1,4 +1,4 @@
-//! Drives the tables without Raft, one command at a time, as an edge or the leader would propose them.
+//! Drives the tables without Raft, one entry at a time, with commands as an edge or the leader would propose them.
 
 use std::collections::BTreeMap;
 
@@ -264,7 +264,7 @@ pub fn connection(n: u32, edge: u64, bind_no: u64) -> Holder {
     Holder { app: AppId::DEFAULT, terminal: id(n), edge: NodeId(edge), incarnation: Incarnation(1), bind_no }
 }
 
-/// Returns a CONNECT without Clean Start, which resumes an existing session.
+/// Returns the `OpenSession` for a CONNECT without Clean Start, which resumes any existing session.
 pub fn open(holder: &Holder, expiry_s: u32) -> OpenSession {
     let (holder, unacknowledged) = (holder.clone(), None);
     OpenSession { holder, clean_start: false, expiry_s, will: None, unacknowledged }

@@ -28,8 +28,8 @@ pub struct AliasPage {
 }
 
 impl Tables {
-    /// Returns how many terminals have an alias, or `None` if that is unknown because the index of users is incomplete.
-    /// The count may include entries that are being applied.
+    /// Returns how many terminals have this alias, or `None` if that is unknown because the index of users is
+    /// incomplete. The count may reflect log entries that are still being applied.
     pub fn device_count(&self, app: AppId, alias: &str) -> Option<u32> {
         self.query(|view| {
             if let Some(terminals) = view.devices.read().get(app, alias) {

@@ -86,8 +86,8 @@ pub(crate) fn persons(
     Ok(found)
 }
 
-/// Walks `terminals` from `from` on, and subtracts one from `rows` for each stored row that holds their
-/// users. Returns the first terminal for which `rows` did not suffice, or `None` if it sufficed for all.
+/// Walks `terminals` from `from` on, and subtracts one from `rows` for each row that they fall in, stored or not.
+/// Returns the first terminal for which `rows` did not suffice, or `None` if it sufficed for all.
 pub(crate) fn first_beyond(terminals: &RoaringBitmap, from: u32, rows: &mut usize) -> Option<u32> {
     let mut next = terminals.range(from..).next()?;
     while *rows > 0 {

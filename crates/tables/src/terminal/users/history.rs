@@ -103,7 +103,7 @@ impl History {
         }
     }
 
-    /// Returns the terminals that a user has left.
+    /// Returns the terminals that any user has left.
     pub(crate) fn terminals(&self) -> &RoaringBitmap {
         &self.terminals
     }
@@ -155,7 +155,7 @@ pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> 
     aliases::update(txn, former.app, &former.alias, |row| row.departures += 1)
 }
 
-/// Returns the number of the user who last left a terminal.
+/// Returns the user number in a terminal's last recorded change of user. `record` skips some changes.
 pub(crate) fn last_user(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<Option<u32>, StoreError> {
     let (mut last, [from, end]) = (None, [0, u64::MAX].map(|push| keys::former_user(app, no, PushId(push))));
     tables.scan(&from, end, &mut |key, bytes| {

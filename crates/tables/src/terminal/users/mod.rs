@@ -56,7 +56,8 @@ impl Tables {
         })
     }
 
-    /// Returns a number that identifies the next item for `IndexUsers`, or `None` if that has nothing to do.
+    /// Returns a position that changes as `IndexUsers` makes progress, or `None` if that command has nothing to do. The
+    /// position is the next terminal to index, or else the push id of the oldest change of user to purge.
     pub fn user_index_due(&self) -> Option<u64> {
         self.query(|view| {
             if let Some(no) = read::<TerminalNo>(view, &keys::first_unindexed())? {
