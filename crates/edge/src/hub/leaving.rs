@@ -55,7 +55,7 @@ impl Leaving {
 
     /// Updates `is_isolated`. An edge keeps its terminals during an election, but disconnects them if it reaches no
     /// control node for `isolation_grace`.
-    pub(super) fn notice_isolation(&mut self, cx: &Context, link: &Link) {
+    fn notice_isolation(&mut self, cx: &Context, link: &Link) {
         let silent_ms = cx.now_ms.ms_since(link.machine.last_contact_ms());
         let is_isolated = silent_ms >= cx.limits.isolation_grace.as_millis() as u64;
         if is_isolated && !self.is_isolated {
@@ -69,6 +69,7 @@ impl Leaving {
 
     /// Disconnects the terminals that are due, and reports a changed intake to the leader.
     pub(super) fn advance(&mut self, cx: &mut Context, link: &mut Link, terminals: usize) {
+        self.notice_isolation(cx, link);
         let guidance = self.guidance(link);
         let count = self.departure.poll(cx.now_ms, terminals as u64, guidance);
         spread(cx, count, if self.is_isolated { Leave::CutOff } else { Leave::Elsewhere });

@@ -297,7 +297,6 @@ impl Hub {
     }
 
     fn finish_turn(&mut self) {
-        self.leaving.notice_isolation(&self.cx, &self.linked.link);
         self.advance_leaving();
         let Self { cx, linked, .. } = self;
         if self.sys.next_ms <= cx.now_ms {

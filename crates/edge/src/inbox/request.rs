@@ -129,7 +129,9 @@ pub(super) fn to_level_8(call: InboxCall) -> Result<InboxCall, Failure> {
             report.opened.extend(clicks.iter().map(|click| click.push));
             InboxCall::Report(report)
         }
-        InboxCall::SetAddress(Address { target, .. }, _) if target.service().since().has(Feature::NativeWakes) => {
+        InboxCall::SetAddress(Address { target, .. }, _)
+            if target.service().since().has(Feature::NativeWakes) =>
+        {
             return Err(InboxRefusal::NotEnabled.into());
         }
         InboxCall::SetAddress(Address { target, key }, secret_hash) => {

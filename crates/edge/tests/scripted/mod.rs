@@ -188,3 +188,12 @@ fn a_new_incarnation_fetches_a_push_that_the_last_one_was_waiting_for() {
         script.tell(FromLeader::Control(refusal));
     }
 }
+
+#[test]
+fn every_leader_learns_the_intake_of_an_edge_even_one_that_was_isolated() {
+    let mut script = Script::new();
+    script.find_leader_after(1_000);
+    assert_eq!(script.intakes, 2);
+    script.find_leader_after(120_000);
+    assert_eq!(script.intakes, 3);
+}

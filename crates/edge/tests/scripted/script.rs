@@ -31,6 +31,8 @@ pub(crate) struct Script {
     pub(crate) publishes: Vec<Publish>,
     pub(crate) fetches: Vec<PushId>,
     pub(crate) lookups: Vec<Lookup>,
+    /// The number of `Intake` reports.
+    pub(crate) intakes: usize,
     /// What every pull gets, with its messages.
     pub(crate) owed: Vec<(PushId, Message)>,
     /// If there are any, every Bind resumes a persistent session that has them.
@@ -75,6 +77,7 @@ impl Script {
             publishes: Vec::new(),
             fetches: Vec::new(),
             lookups: Vec::new(),
+            intakes: 0,
             owed: Vec::new(),
             subscriptions: Vec::new(),
         };
@@ -114,8 +117,13 @@ impl Script {
 
     /// Makes the edge connect to a leader again.
     pub(crate) fn redirect(&mut self) {
+        self.find_leader_after(1_000);
+    }
+
+    /// Ends the link, and lets the edge find a leader after this time.
+    pub(crate) fn find_leader_after(&mut self, ms: u64) {
         self.tell(FromLeader::Control(LeaderControl::Redirect { leader: None }));
-        self.now.ms = self.now.ms.saturating_add(1_000);
+        self.now.ms = self.now.ms.saturating_add(ms);
         self.run();
     }
 
@@ -138,6 +146,7 @@ impl Script {
             match action {
                 Action::Dial(_) => self.run_hub(Cause::Dialled(Some(Level::NEWEST))),
                 Action::Send(ToLeader::Control(frame)) => {
+                    self.intakes += usize::from(matches!(frame, EdgeControl::Intake(_)));
                     responses_to(&frame)
                         .into_iter()
                         .for_each(|frame| self.edge.receive(FromLeader::Control(frame)));
