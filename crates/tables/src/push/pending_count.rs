@@ -10,7 +10,8 @@ use super::{sets::PushSets, stored};
 use crate::{
     Tables,
     storage::{
-        db::Read as _,
+        db::Read,
+        error::StoreError,
         keys::{self, Key},
     },
 };
@@ -19,8 +20,7 @@ use crate::{
 pub struct OwedCount {
     /// The number of pushes that are pending for at least one released terminal.
     pub pushes: u64,
-    /// The number of released, pending terminals, summed over those pushes. Both counts can be too low if terminals
-    /// have settled without being released.
+    /// The number of released, pending terminals, summed over those pushes.
     pub deliveries: u64,
 }
 
@@ -47,7 +47,7 @@ impl Tables {
             for key in &page {
                 let pushes = stored::expiring(&*tables, key, u64::MAX)?;
                 if pending_count.is_first_visit(key, &pushes) {
-                    pushes.iter().for_each(|push| pending_count.add(push));
+                    pushes.iter().try_for_each(|push| pending_count.add(&*tables, push))?;
                 }
             }
             Ok(if page.len() < limit { None } else { page.pop() })
@@ -67,12 +67,18 @@ impl PendingCount {
         }
     }
 
-    fn add(&mut self, push: &PushSets) {
-        let held =
-            push.row.release.map_or(0, |release| push.row.audience_len.saturating_sub(release.released));
-        let deliveries = push.count(State::Pending).saturating_sub(held);
+    fn add(&mut self, tables: &impl Read, push: &PushSets) -> Result<(), StoreError> {
+        let deliveries = match push.row.release.map(|release| release.released) {
+            Some(0) => 0,
+            // Terminals can settle before their release, so only the sets show how many pending ones are released.
+            Some(released) if released < push.row.audience_len => {
+                push.released(tables, &push.all_in_state(tables, State::Pending)?)?.len()
+            }
+            _ => push.count(State::Pending),
+        };
         let owed = self.by_app.entry(push.row.app).or_default();
         owed.pushes += u64::from(deliveries > 0);
         owed.deliveries += deliveries;
+        Ok(())
     }
 }

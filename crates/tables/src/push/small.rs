@@ -73,6 +73,8 @@ pub(super) fn settle(
             }
             owed_count::decrement(txn, TerminalNo(target.no))?;
             keyed.into_iter().for_each(|keyed| keyed.remove(txn, TerminalNo(target.no), push));
+        } else {
+            txn.noted.add_late(push, 1);
         }
     }
     Ok(gained)

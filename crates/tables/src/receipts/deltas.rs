@@ -6,7 +6,7 @@
 //! bytes) replaces the set. An entry usually writes one row per app, and a large row is split into parts.
 
 use cluster_proto::{
-    AppId, PushId, TerminalSet,
+    AppId, PushId, State, TerminalSet,
     receipts::ReceiptKind,
     rows::{ReceiptCount, set_body},
     totals::DayRow,
@@ -79,6 +79,10 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         }
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
         days::count(&mut part.counts, kind, &note);
+        if kind == State::Delivered.code() {
+            // A terminal that was in the state sent has been counted already.
+            part.counts.sent -= txn.noted.take_late(push);
+        }
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
             Note::Gained(set) if let Some(body) = body_of_few(&set, &mut buffer) => {

@@ -5,13 +5,13 @@ use cluster_proto::{
     PushId, State,
     fallback::FallbackRow,
     receipts::{At, ReceiptKind, StreamCursor},
-    wake::WakePushRow,
+    wake::{Click, WakePushRow},
 };
 
 use super::deltas;
 use crate::{
     Tables,
-    push::sets::PushSets,
+    push::{sets::PushSets, wake_sets::WakeSet},
     storage::{
         db::{Read, first_not_early, read},
         error::StoreError,
@@ -108,9 +108,12 @@ fn read_page(
     Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
 }
 
-/// Returns how many wake outcomes and fallback hand-overs are recorded for a push. Each of them is also a receipt.
+/// Returns how many wake outcomes, clicks and fallback hand-overs are recorded for a push. Each of them is also a receipt.
 fn count_marks(tables: &impl Read, push: PushId) -> Result<u64, StoreError> {
     let wakes = read::<WakePushRow>(tables, &keys::wake_push(push))?.unwrap_or_default().counts;
     let handed_over = read::<FallbackRow>(tables, &keys::fallback(push))?.map_or(0, |row| row.handed_over);
-    Ok(wakes.iter().map(|(_, count)| count).sum::<u64>() + handed_over)
+    let clicks = (0..Click::BUTTONS_MAX).map(|button| Ok(WakeSet::Clicked(button).all(tables, push)?.len()));
+    Ok(wakes.iter().map(|(_, count)| count).sum::<u64>()
+        + clicks.sum::<Result<u64, StoreError>>()?
+        + handed_over)
 }

@@ -11,6 +11,8 @@ use super::full_backlogs::Found;
 #[derive(Debug, Default)]
 pub(crate) struct ReceiptChanges {
     entry: Vec<(About, Note)>,
+    /// For each push, how many terminals this entry has moved from sent to delivered.
+    late: BTreeMap<PushId, u64>,
     /// The transaction's counts for metrics and reports. An entry's states are added when the entry ends.
     pub(super) tally: Tally,
 }
@@ -64,6 +66,16 @@ impl ReceiptChanges {
         if !gained.is_empty() {
             self.entry.push(((app, push, kind), Note::Gained(gained)));
         }
+    }
+
+    pub(crate) fn add_late(&mut self, push: PushId, terminals: u64) {
+        if terminals > 0 {
+            *self.late.entry(push).or_default() += terminals;
+        }
+    }
+
+    pub(crate) fn take_late(&mut self, push: PushId) -> u64 {
+        self.late.remove(&push).unwrap_or(0)
     }
 
     pub(crate) fn accepted(&mut self, app: AppId, push: PushId, audience_len: u64) {

@@ -1,11 +1,14 @@
 use cluster_proto::{
-    Audience, Outcome,
-    command::CommandBody,
+    AppReceipt, Audience, Outcome, State, TerminalNo,
+    command::{CommandBody, Pace},
+    link::{AppReceipts, PushName},
+    receipts::ReceiptKind,
     sending::{RulesChange, TOTALS_RETENTION_DEFAULT_MS},
     user::UserChange,
+    wake::Click,
 };
 use tables::{
-    FunnelBy, FunnelOf, Refusal,
+    FunnelBy, FunnelOf, OwedCount, PendingCount, Refusal,
     world::{
         localized::{set_profiles, texts},
         people::{campaign, campaign_label, command, variants},
@@ -13,7 +16,7 @@ use tables::{
     },
 };
 
-use super::{APP, send, store, to, to_users};
+use super::{APP, planned, send, store, to, to_users};
 
 fn funnel(store: &Store, name: &str, by: FunnelBy) -> Result<tables::Funnel, Refusal> {
     store.tables.funnel(APP, &FunnelOf::Campaign(campaign_label(name)), by)
@@ -78,4 +81,47 @@ fn no_totals_are_kept_with_a_retention_of_zero() {
     send(&mut store, to_users(&["nobody"]), vec![campaign("sale")]);
     store.purge();
     assert_eq!(store.tables.rows_containing("sale").unwrap().len(), 0);
+}
+
+#[test]
+fn a_day_counts_a_terminal_once_although_it_acknowledges_after_it_counted_as_sent() {
+    for users in [3, 100] {
+        let mut store = store(users, 1);
+        let push = send(&mut store, to(Audience::All), Vec::new());
+        store.receipt(push, Outcome::Sent, set([1, 2]));
+        store.receipt(push, Outcome::Delivered, set([2, 3]));
+        assert_eq!([State::Sent, State::Delivered].map(|state| store.count(push, state)), [1, 2]);
+        assert_eq!(store.tables.days(APP, 0)[0].1.sent, 3, "{users} users");
+    }
+}
+
+#[test]
+fn a_timeline_goes_on_after_a_click() {
+    let mut store = store(2, 1);
+    let push = send(&mut store, to(Audience::All), Vec::new());
+    store.receipt(push, Outcome::Delivered, set([1, 2]));
+    for (no, name) in [(1, PushName::Click(Click { push, button: 0 })), (2, PushName::Id(push))] {
+        let receipts =
+            AppReceipts { app: APP, no: TerminalNo(no), what: AppReceipt::Opened, pushes: vec![name] };
+        store.apply(CommandBody::RecordAppReceipts(receipts));
+    }
+    let gained = store.tables.timeline(push, None).unwrap().gained;
+    let count = |wanted| gained.iter().filter(|(_, kind, _)| *kind == wanted).count();
+    assert_eq!(
+        [ReceiptKind::Reported(AppReceipt::Opened.code()), ReceiptKind::clicked(0)].map(count),
+        [2, 1]
+    );
+}
+
+#[test]
+fn terminals_that_settle_before_their_release_do_not_hide_pending_deliveries() {
+    let mut store = store(100, 1);
+    let push = send(&mut store, planned(to(Audience::All), 0, Pace::PerSecond(30)), Vec::new());
+    store.apply(CommandBody::ReleasePushes { limit: 1 });
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set(61..=100) });
+    store.finish_deferred();
+    assert_eq!(store.count(push, State::Pending), 60);
+    let mut count = PendingCount::default();
+    while !store.tables.count_owed(&mut count, 10) {}
+    assert_eq!(count.by_app[&APP], OwedCount { pushes: 1, deliveries: 30 });
 }

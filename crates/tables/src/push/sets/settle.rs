@@ -130,6 +130,7 @@ impl PushSets {
         let value = self.owed_value();
         let AudienceRow::Broad(counts) = &mut self.row.audience else { return Ok(RoaringBitmap::new()) };
         let settled = broad::settle(txn, ahead, index, counts, (block, terminals), state, value)?;
+        txn.noted.add_late(self.id, settled.from_sent.len());
         Ok(settled.from_pending | settled.from_sent)
     }
 
