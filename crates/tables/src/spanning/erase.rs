@@ -16,7 +16,7 @@ use crate::{
     },
     terminal::{
         attributes::aliased,
-        users::{self, aliases, history},
+        users::{self, abandoned, aliases, history},
     },
 };
 
@@ -66,10 +66,16 @@ pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied
 /// also removes the events of these terminals, and the pushes to their ids.
 fn cover_abandoned(txn: &mut Txn<'_>, app: AppId, alias: &str, covered: ErasedRow) -> Result<(), StoreError> {
     let user = aliases::number(txn, app, alias)?;
+    let mut terminals = abandoned::take(txn, app, alias)?;
+    // Only the history knows of a user who left before level 9.
     for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {
+        if !abandoned::is_recorded(txn, no)? && history::last_user(txn, app, no)? == Some(user) {
+            terminals.insert(no.0);
+        }
+    }
+    for no in terminals.iter().map(TerminalNo) {
         if let Some(row) =
             txn.read::<TerminalRow>(&keys::terminal(no))?.filter(|row| row.attributes.alias.is_none())
-            && history::last_user(txn, app, no)? == Some(user)
         {
             txn.put(keys::erased_terminal(app, row.id.as_str()), &covered);
         }

@@ -304,6 +304,7 @@ pub(crate) fn remove(
         if txn.has(Feature::UserRecords) && txn.get(&keys::last_event_of_former_user(*no))?.is_some() {
             txn.delete(keys::last_event_of_former_user(*no));
         }
+        super::users::abandoned::forget(txn, app, *no)?;
         wake_address::forget(txn, app, *no)?;
         if txn.agreed.has_fallbacks {
             txn.delete(keys::user_left(*no));

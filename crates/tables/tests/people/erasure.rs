@@ -150,3 +150,16 @@ fn a_sweep_counts_the_names_in_each_audience_against_its_budget() {
     let steps = sweep(&mut store, 2_000);
     assert!(steps >= 40 * names.len() / (2 * 256 + names.len()), "{steps} steps");
 }
+
+#[test]
+fn a_device_without_a_user_is_erased_with_its_last_user_although_no_push_was_stored_when_that_user_left() {
+    let mut store = store(2, 1);
+    for alias in ["", NAME, ""] {
+        store.apply(set_alias([1], alias));
+    }
+    let push = send(&mut store, to(Audience::Terminals(vec![id(0)])), Vec::new());
+    erase(&mut store, "u0");
+    assert_eq!(listed(&store, None), [push], "an earlier user of the device");
+    erase(&mut store, NAME);
+    assert_eq!(listed(&store, None), []);
+}

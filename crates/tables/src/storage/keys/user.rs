@@ -141,3 +141,18 @@ pub(crate) fn swept_at() -> Key {
 pub(crate) fn last_event_of_former_user(no: TerminalNo) -> Key {
     Builder(has_records()).u8(6).u32(no.0).done()
 }
+
+/// terminal → the hash of the alias of the user who last left the terminal without a user.
+pub(crate) fn abandoned_by(no: TerminalNo) -> Key {
+    Builder(has_records()).u8(7).u32(no.0).done()
+}
+
+/// The prefix of a user's [`abandoned`] keys.
+pub(crate) fn all_abandoned(app: AppId, user_hash: u64) -> Key {
+    Builder(has_records()).u8(8).u32(app.0).u64(user_hash).done()
+}
+
+/// Exists for each [`abandoned_by`] row, so that the rows of a user can be found.
+pub(crate) fn abandoned(app: AppId, user_hash: u64, no: TerminalNo) -> Key {
+    Builder(all_abandoned(app, user_hash)).u32(no.0).done()
+}

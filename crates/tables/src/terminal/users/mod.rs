@@ -5,6 +5,7 @@
 //! each of the [`aliases`] has a dense number, the [`column`](mod@column) holds that number for each terminal, and the
 //! [`history`] says which user a terminal had when an earlier push went out.
 
+pub(crate) mod abandoned;
 pub(crate) mod aliases;
 pub(crate) mod column;
 pub(crate) mod history;
@@ -95,6 +96,9 @@ pub(super) fn follow(
             && let Some(events) = txn.read::<EventCount>(&keys::event_count(app))?
         {
             txn.put(keys::last_event_of_former_user(no), &events.last);
+        }
+        if after.is_none() {
+            abandoned::record(txn, app, no, alias)?;
         }
         aliases::update(txn, app, alias, |row| row.devices = row.devices.saturating_sub(1))?;
     }

@@ -1,0 +1,47 @@
+//! Remembers who last left each terminal without a user, from level 9, so that erasing that user also covers the
+//! terminal. The [history](super::history) is not enough: it has only the changes that matter to stored pushes.
+//!
+//! The rows hold a hash of the alias instead of the alias. They stay when the terminal gets another user.
+
+use cluster_proto::{AppId, Feature, TerminalNo};
+use roaring::RoaringBitmap;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
+
+/// Records that the user `alias` has left a terminal, which now has no user.
+pub(super) fn record(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, alias: &str) -> Result<(), StoreError> {
+    if txn.has(Feature::UserRecords) {
+        forget(txn, app, no)?;
+        txn.put(keys::abandoned_by(no), &hash(alias));
+        txn.put(keys::abandoned(app, hash(alias), no), &());
+    }
+    Ok(())
+}
+
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    if txn.has(Feature::UserRecords)
+        && let Some(user) = txn.read::<u64>(&keys::abandoned_by(no))?
+    {
+        txn.delete(keys::abandoned_by(no));
+        txn.delete(keys::abandoned(app, user, no));
+    }
+    Ok(())
+}
+
+pub(crate) fn is_recorded(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(txn.read::<u64>(&keys::abandoned_by(no))?.is_some())
+}
+
+/// Returns the terminals that are recorded for a user, and removes their rows.
+pub(crate) fn take(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
+    let rows = txn.keys(&keys::all_abandoned(app, hash(alias)), usize::MAX)?;
+    let terminals: RoaringBitmap = rows.iter().filter_map(|key| keys::no_of(key)).map(|no| no.0).collect();
+    terminals.iter().try_for_each(|no| forget(txn, app, TerminalNo(no)))?;
+    Ok(terminals)
+}
+
+/// Apply depends on this.
+fn hash(alias: &str) -> u64 {
+    xxh3_64(alias.as_bytes())
+}
