@@ -68,7 +68,8 @@ pub(super) struct Job {
     pub(super) loss: Option<LossNo>,
     /// The subscriptions of a large session that have been read so far.
     listing: Option<Box<Listing>>,
-    /// Set when the wait in `BindQueue::cut_off` ends, so that `OpenSession` is proposed again.
+    /// Whether the Bind has finished waiting for deferred work to settle its terminal's pushes (see
+    /// `BindQueue::cut_off`), and must now propose `OpenSession` again.
     is_freed: bool,
     deadline_ms: u64,
 }

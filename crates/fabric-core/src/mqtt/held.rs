@@ -98,7 +98,7 @@ pub(super) struct Subscriptions {
 #[derive(Clone, Debug, Default)]
 struct Index {
     /// The indices into `Subscriptions::held`, keyed by the filter as subscribed. Shared subscriptions keep their
-    /// `$share/NAME/` prefix, so a lookup by topic never finds them.
+    /// `$share/NAME/` prefix, so a lookup by topic does not find the shares that match the topic.
     places: FilterTree<usize>,
     kinds: Kinds,
 }

@@ -19,7 +19,8 @@ use fabric_core::link::InFlightDeliveries;
 use super::Shares;
 use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
-/// How long an ended connection keeps its pushes, because its last receipts travel on another stream than its end.
+/// How long a member keeps its pushes if its connection's last receipts may still arrive: when the leader has removed
+/// the binding without waiting for the edge, or below level 9, where an Unbind can overtake the receipts.
 const LEAVING_MS: u64 = 400;
 /// How long a share's push is kept from all members while an edge may still send a receipt that settles it.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
