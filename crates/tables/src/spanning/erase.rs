@@ -22,6 +22,8 @@ use crate::{
 
 /// The most terminals that one command deletes. Apply depends on this.
 pub(crate) const TERMINALS_MAX: usize = 64;
+/// The most former terminals of the user that one command covers. Apply depends on this.
+const ABANDONED_MAX: usize = 256;
 
 impl Tables {
     pub fn devices_of(&self, app: AppId, alias: &str) -> TerminalSet {
@@ -30,7 +32,7 @@ impl Tables {
 }
 
 /// Applies [`cluster_proto::user::UserChange::Erase`]. The result has a `next` if the user has more terminals
-/// than this command could delete.
+/// than this command could delete or cover.
 pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied, StoreError> {
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
@@ -51,8 +53,8 @@ pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied
         connections::forget(txn, app, id)?;
         txn.put(keys::erased_terminal(app, id.as_str()), &covered);
     }
+    let next = if next.is_none() { cover_abandoned(txn, app, alias, covered)? } else { next };
     if next.is_none() {
-        cover_abandoned(txn, app, alias, covered)?;
         users::erase(txn, app, alias)?;
         txn.delete(keys::waiting_for_device(app, alias));
         remove_from_saved_audiences(txn, app, alias)?;
@@ -64,23 +66,33 @@ pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied
 
 /// Extends a user's erasure to the user's former terminals that have had no other user since. The sweep then
 /// also removes the events of these terminals, and the pushes to their ids.
-fn cover_abandoned(txn: &mut Txn<'_>, app: AppId, alias: &str, covered: ErasedRow) -> Result<(), StoreError> {
-    let user = aliases::number(txn, app, alias)?;
-    let mut terminals = abandoned::take(txn, app, alias)?;
-    // Only the history knows of a user who left before level 9.
-    for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {
-        if !abandoned::is_recorded(txn, no)? && history::last_user(txn, app, no)? == Some(user) {
-            terminals.insert(no.0);
+///
+/// Returns one of the terminals if the command must be repeated for more.
+fn cover_abandoned(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &str,
+    covered: ErasedRow,
+) -> Result<Option<TerminalNo>, StoreError> {
+    let mut terminals = abandoned::take(txn, app, alias, ABANDONED_MAX)?;
+    let next = terminals.get(ABANDONED_MAX - 1).copied();
+    if next.is_none() {
+        // Only the history knows of a user who left before level 9.
+        let user = aliases::number(txn, app, alias)?;
+        for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {
+            if !abandoned::is_recorded(txn, no)? && history::last_user(txn, app, no)? == Some(user) {
+                terminals.push(no);
+            }
         }
     }
-    for no in terminals.iter().map(TerminalNo) {
+    for no in terminals {
         if let Some(row) =
             txn.read::<TerminalRow>(&keys::terminal(no))?.filter(|row| row.attributes.alias.is_none())
         {
             txn.put(keys::erased_terminal(app, row.id.as_str()), &covered);
         }
     }
-    Ok(())
+    Ok(next)
 }
 
 fn remove_from_saved_audiences(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), StoreError> {

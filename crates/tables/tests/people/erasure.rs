@@ -163,3 +163,15 @@ fn a_device_without_a_user_is_erased_with_its_last_user_although_no_push_was_sto
     erase(&mut store, NAME);
     assert_eq!(listed(&store, None), []);
 }
+
+#[test]
+fn the_many_former_devices_of_a_shared_alias_are_covered_in_several_commands() {
+    let mut store = store(1, 600);
+    store.apply(set_alias(1..=600, ""));
+    store.finish_deferred();
+    send(&mut store, to(Audience::Terminals(vec![id(599)])), Vec::new());
+    let first = store.apply(people::command(UserChange::Erase(APP, "u0".to_owned())));
+    assert!(matches!(first, Applied::Changed { next: Some(_), .. }), "{first:?}");
+    erase(&mut store, "u0");
+    assert_eq!(listed(&store, None), []);
+}

@@ -4,7 +4,6 @@
 //! The rows hold a hash of the alias instead of the alias. They stay when the terminal gets another user.
 
 use cluster_proto::{AppId, Feature, TerminalNo};
-use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
@@ -33,11 +32,21 @@ pub(crate) fn is_recorded(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreEr
     Ok(txn.read::<u64>(&keys::abandoned_by(no))?.is_some())
 }
 
-/// Returns the terminals that are recorded for a user, and removes their rows.
-pub(crate) fn take(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
-    let rows = txn.keys(&keys::all_abandoned(app, hash(alias)), usize::MAX)?;
-    let terminals: RoaringBitmap = rows.iter().filter_map(|key| keys::no_of(key)).map(|no| no.0).collect();
-    terminals.iter().try_for_each(|no| forget(txn, app, TerminalNo(no)))?;
+/// Returns up to `limit` of the terminals that are recorded for a user, and removes the user from their rows.
+pub(crate) fn take(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &str,
+    limit: usize,
+) -> Result<Vec<TerminalNo>, StoreError> {
+    let mut terminals = Vec::new();
+    for key in txn.keys(&keys::all_abandoned(app, hash(alias)), limit)? {
+        let no = keys::no_of(&key).ok_or_else(|| StoreError::damaged("abandoned terminal", &key))?;
+        txn.delete(key);
+        // The row stays, so that an earlier user does not count as the last one.
+        txn.put(keys::abandoned_by(no), &0_u64);
+        terminals.push(no);
+    }
     Ok(terminals)
 }
 
