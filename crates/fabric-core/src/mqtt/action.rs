@@ -29,7 +29,7 @@ impl MessageHandle for std::sync::Arc<Message> {
     }
 }
 
-/// The time at which the session is called, and how many bytes it may write during that call.
+/// The time at which the session is called, and the room for deliveries during that call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     /// The current time, which never decreases.
@@ -46,7 +46,7 @@ pub struct RequestNo(pub u32);
 /// An action that the session's caller must perform. Actions must be performed in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action<M> {
-    /// Check this credential, then call `handle_authenticated`.
+    /// Authenticate the client, then call `handle_authenticated`.
     Authenticate(Box<Credentials>),
     /// Ask the leader to bind the terminal in [`super::Session::grant`], then call `handle_bound`.
     Bind {
@@ -175,7 +175,8 @@ pub enum Action<M> {
         after: After,
         max: u16,
     },
-    /// Write the remaining output, close the connection, and end the binding if there is one. This is the last action.
+    /// Write the remaining output if the terminal may still read it, close the connection, and end the binding if there
+    /// is one. This is the last action.
     Close(Close),
 }
 
@@ -200,7 +201,8 @@ pub struct Grant {
     pub terminal: TerminalId,
     /// The terminal's number, if authentication has established it.
     pub no: Option<TerminalNo>,
-    /// The issue time that revocations are compared with, in seconds since the Unix epoch; 0 for an anonymous client.
+    /// The issue time that revocations are compared with, in seconds since the Unix epoch. It is 0 for an anonymous
+    /// client or a bridge.
     pub credential_issued_at: u64,
     /// The first four bytes of the public key that signed the credential; `None` if the grant is not from a credential.
     pub signed_by: Option<std::num::NonZeroU32>,
@@ -225,13 +227,13 @@ impl Grant {
         }
     }
 
-    /// Returns the rules that apply to the terminal, in order: its own, then `of_app`. A superuser has none.
+    /// Returns the terminal's ACL rules in order: its own, then `of_app`. A superuser has none.
     pub fn rules<'a>(&'a self, of_app: &'a [TopicRule]) -> [&'a [TopicRule]; 2] {
         rules(self.login.as_deref(), of_app)
     }
 
     /// Returns the terminal's own ACL rules, which precede its app's. Returns `None` if the credential lists
-    /// the topics that the terminal may publish to, so that no rules apply.
+    /// the topics that the terminal may publish to, so that no rules apply to publishing.
     pub fn own_rules(&self) -> Option<OwnRules> {
         let own_rules = || self.login.as_deref().map(LoggedIn::own_rules).unwrap_or_default();
         self.permissions.publishes_by_rules().then(own_rules)
@@ -388,11 +390,11 @@ impl Shared {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Close {
     pub cause: CloseCause,
-    /// Whether the session had accepted a binding, which the leader must be told to end. If the response to `Bind`
-    /// arrives after the close, the caller must undo that binding.
+    /// Whether the session had accepted a binding, which the leader must be told to end. If not, the leader may still
+    /// have granted a `Bind`, and the caller must undo it.
     pub bound: bool,
     pub session_expiry_s: u32,
     pub will: WillFate,
-    /// The unacknowledged QoS 1 deliveries; `None` unless the session is persistent and `bound` is set.
+    /// The unacknowledged QoS 1 deliveries to resend; `None` unless the session is persistent and `bound` is set.
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }

@@ -79,9 +79,8 @@ pub(super) fn wanted<M: MessageHandle>(
     if all.len() > COPIES_MAX {
         return Vec::new();
     }
-    // Within a QoS, higher identifiers sort first. Clients assign identifiers in ascending order, so a new
-    // subscription does not change which copies are last. `claim` matches resumed exchanges to the last
-    // copies.
+    // Within a QoS, higher identifiers sort first. Clients usually assign identifiers in ascending order, and a new
+    // subscription then does not change which copies are last. `claim` matches resumed exchanges to the last copies.
     all.sort_unstable_by_key(|it| (it.qos, Reverse(it.identifier)));
     // The last copy gets the push's QoS even if the subscription that granted it is gone, because the push
     // still needs an acknowledgement.

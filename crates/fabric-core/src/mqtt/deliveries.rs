@@ -97,7 +97,7 @@ pub(super) enum Origin {
     Trailing(u32),
     /// A message without status that must not overtake the entries before it.
     Untracked {
-        /// Whether the terminal published the message itself.
+        /// Whether the message is known to come from this connection. If not, `is_own` may still recognise it.
         own: bool,
         matching: Matching,
         /// The message's size, as [`blocks_of`] counts it.
@@ -202,7 +202,7 @@ const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 /// Replaces `PULL_BELOW` while urgent pushes may be missing, so that the pull for them does not wait until
 /// half of the ordinary pushes are written.
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
-/// The most bytes of messages without status that wait behind pushes; one message may exceed this.
+/// The most bytes of messages without status that wait for one connection; one message may exceed this.
 const UNTRACKED_LEN_MAX: u32 = 1024 * 1024;
 /// The bytes beyond `UNTRACKED_LEN_MAX` that are allowed for messages with the RETAIN flag, because each may be the
 /// last value of its topic.
@@ -260,8 +260,8 @@ impl<M> Deliveries<M> {
         if head.is_urgent() { self.urgent_live } else { self.feed == Feed::Live }
     }
 
-    /// Returns whether a dispatched push may bypass the queue: nothing has to be written before it and the window has
-    /// room. If so, advances `after`, and the caller must write the push.
+    /// Returns whether a dispatched push may bypass the queue: it is ordinary and new, nothing has to be written before
+    /// it, and the window has room. If so, advances `after`, and the caller must write the push.
     #[inline]
     pub(super) fn bypass_queue(&mut self, head: PushHead<EdgeMs>) -> bool {
         let is_next = self.feed == Feed::Live
@@ -313,10 +313,10 @@ impl<M> Deliveries<M> {
         self.urgent_live = false;
     }
 
-    /// Makes the next pull start at the first ordinary push. Returns whether this connection has queued
-    /// ordinary pushes before, so that the pull could return pushes that it has already delivered.
+    /// Makes the next pull start at the first ordinary push. Returns whether it would otherwise have started later.
+    /// The pull may then return pushes that this connection has already delivered.
     pub(super) fn rewind(&mut self) -> bool {
-        // This also stops live urgent pushes, because some may be missing after the edge's resume.
+        // This also stops live urgent pushes: if the rewind follows the edge's resume, some of them may be missing.
         self.fall_behind();
         if std::mem::take(&mut self.after.ordinary) == PushId(0) {
             return false;
@@ -358,7 +358,7 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Queues a delivery that the previous connection began.
+    /// Queues a delivery that an earlier connection began.
     pub(super) fn resume(&mut self, waiting: Waiting<M>) {
         if waiting.share().is_none() && !waiting.queued.head.id().is_retained() {
             self.resumed.to_mut().push_back(waiting.queued.head.id());
@@ -390,7 +390,7 @@ impl<M> Deliveries<M> {
     /// Queues a pulled page. `live` means that it is the last page.
     ///
     /// A page may arrive although the terminal is live: a pull that is repeated on a new link may get two
-    /// responses, and the leader may send a page to make a terminal pull. If such a page is not the last, the
+    /// responses, and the caller passes an empty page to make a terminal pull. If such a page is not the last, the
     /// leader no longer treats the terminal as live, so the terminal falls behind here too.
     pub(super) fn page(&mut self, pushes: impl IntoIterator<Item = Waiting<M>>, live: bool) {
         if self.feed == Feed::Live && !live {

@@ -239,8 +239,7 @@ impl Subscriptions {
         matching.map(|held| held.qos).max().unwrap_or_default().max(Qos::AtLeastOnce)
     }
 
-    /// Returns the Subscription Identifiers and RETAIN flag for a push. An identity push comes from no
-    /// subscription, so it has neither.
+    /// Returns the Subscription Identifiers and RETAIN flag for a push. An identity push has neither.
     #[inline(always)]
     pub(super) fn view_of_push(
         &mut self,
@@ -345,8 +344,7 @@ impl Subscriptions {
             return self.held.get(place);
         }
         if !self.held.iter().any(|held| candidates(held) && held.share.is_none()) {
-            // Every matching subscription has the number of another share, so a stored number is wrong.
-            // Forget them all.
+            // No matching subscription is left for this share, so a stored number may be wrong. Forget them all.
             self.held.iter_mut().for_each(|held| held.share = None);
         }
         let mut places = (0..self.held.len())
