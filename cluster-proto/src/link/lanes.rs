@@ -192,8 +192,7 @@ pub enum PublishBody {
     /// Makes the leader pause this stream until it has read this many frames from the link's transient stream. A fence
     /// has no sequence number, gets no response and is not resent.
     Fence(u64),
-    /// Records the retained messages that a session has yet to receive when its connection ends. Replaces the previous
-    /// record.
+    /// Replaces the record of the retained messages that a session has yet to receive.
     RetainedLeft(RetainedLeft),
     /// Updates the permission for the connection's will, after AUTH brought a new credential.
     RenewWill(Box<WillRenewal>),
@@ -428,7 +427,7 @@ pub struct Fetch {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Payload {
     pub push: PushId,
-    /// The message; `None` if the tables no longer have it, for example because the push was purged.
+    /// The message; `None` if the tables no longer have it, or it is too large for an edge below level 9.
     pub message: Option<Message>,
 }
 

@@ -1,6 +1,6 @@
 //! Translates frames for links below the newest level.
 //!
-//! The leader and the edge always build the newest frames, and call [`ForLevel::for_level`] just before
+//! The leader and the edge normally build the newest frames, and call [`ForLevel::for_level`] just before
 //! sending. This module covers the simple cases: a frame has an older form, or an older peer can do without
 //! it.
 //!

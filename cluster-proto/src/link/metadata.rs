@@ -1,4 +1,5 @@
-//! What an edge looks up for MQTT clients that ask for metadata and recalls. Needs [`crate::Level::V0_3`].
+//! An edge's requests about metadata, recalls, profiles and the values for templates, and the leader's replies.
+//! Needs [`crate::Level::V0_3`].
 
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +55,7 @@ pub struct PushMetadata {
     /// The id by which terminals know the push. This is the push's own id, except that a push with a collapse
     /// key uses its wave's id if it was released later than it was accepted.
     pub id: PushId,
-    /// When the push was released.
+    /// When the push was released or, if the tables have no release time, when it was accepted.
     pub time_ms: u64,
     pub expires_at_ms: u64,
     pub urgent: bool,

@@ -40,9 +40,9 @@ pub enum SessionRequestBody {
         /// The maximum number of pushes to return.
         max: u16,
     },
-    /// Requests the retained messages for a new subscription.
+    /// Requests a page of the retained messages for a subscription.
     Retained(RetainedAsk),
-    /// Requests data that a login needs. Sent only to a leader that has sent [`super::LeaderControl::Logins`] or
+    /// Requests data that a login needs. Sent only to a leader that has sent a login policy or
     /// [`super::LeaderControl::HasSignOuts`].
     Login(Box<LoginAsk>),
     /// Like [`super::EdgeControl::Filters`], but no later request can overtake it. It gets no reply. Needs
@@ -87,8 +87,8 @@ pub struct RetainedAsk {
     pub app: AppId,
     /// A valid filter that is not shared.
     pub filter: String,
-    /// Only messages stored up to this command number are returned, because later ones were delivered live. The number
-    /// comes from [`SessionReplyBody::Changed`], or is `u64::MAX` for all messages stored so far.
+    /// Messages that were stored with a push after this command number are omitted, because they are delivered live.
+    /// The number comes from [`SessionReplyBody::Changed`], or is `u64::MAX` for all messages stored so far.
     pub upto: u64,
     /// The page starts after this topic; `None` for the first page.
     pub after: Option<String>,
@@ -234,7 +234,7 @@ pub struct Unbind {
     /// The session expiry interval in seconds, which an MQTT 5 DISCONNECT may have changed; 0 ends the session at once.
     pub session_expiry_s: u32,
     pub will: WillFate,
-    /// All QoS 1 deliveries that the session has written and that are unacknowledged. Except for a share's pushes, they
+    /// The written QoS 1 deliveries that are neither acknowledged nor withdrawn. Except for a share's pushes, they
     /// resume with the same packet ids. `None` leaves the stored list unchanged.
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }
@@ -331,8 +331,8 @@ pub enum SessionReplyBody {
     Subscriptions(Vec<Subscription>),
     /// The reply to [`SessionRequestBody::Login`].
     Login(Box<LoginAnswer>),
-    /// Like [`Self::Bound`], when the will or messages of an earlier connection may still be on their way to
-    /// subscribers. Needs [`crate::Level::V0_3`].
+    /// Like [`Self::Bound`], with more of a resumed session's state. Also tells the edge that the will or messages of
+    /// an earlier connection may still be on their way to subscribers. Needs [`crate::Level::V0_3`].
     Rebound(Bound, Leftovers),
     /// The reply to [`SessionRequestBody::Inbox`].
     Inbox(Box<InboxReply>),
@@ -370,7 +370,7 @@ pub struct Leftovers {
 /// A new binding, with the state of its session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bound {
-    /// The terminal's number, if it has one. If so, the edge pulls after sending CONNACK.
+    /// The number under which the terminal is bound, if any. With a number, the edge pulls after sending CONNACK.
     pub no: Option<TerminalNo>,
     /// The binding's epoch, which is higher than those of the terminal's earlier bindings.
     pub epoch: Epoch,
@@ -390,7 +390,7 @@ pub struct Bound {
 /// An unfinished delivery of a resumed session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outbound {
-    /// The packet id of the first PUBLISH.
+    /// The packet id with which the delivery continues.
     pub packet_id: u16,
     /// The push or retained message being delivered.
     pub push: PushId,
@@ -436,12 +436,12 @@ pub struct RetainedMessage {
     pub expires_at_ms: Option<LeaderMs>,
 }
 
-/// Why the leader refuses a session request or a publish.
+/// Why the leader, or the edge itself, refuses a session request or a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RefuseReason {
     /// The client is not admitted, or no other reason applies.
     NotAuthorized,
-    /// A limit is reached, or the leader refuses new pushes because its disk is nearly full.
+    /// A limit is reached, or the leader refuses all new pushes, as when its disk is nearly full.
     Quota,
     /// The requesting connection has been replaced, or no longer has its binding or session.
     Stale,

@@ -18,8 +18,7 @@ use super::{
 pub(super) enum Oldest {
     /// The item became due at this log time.
     DueAt(u64),
-    /// The tables do not record when the item became due. The number identifies the item, so that a change
-    /// shows progress.
+    /// The tables do not record when the item became due. A change of the number shows progress.
     Undated(u64),
 }
 
@@ -67,7 +66,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
         // This task's pushes count as collapsing, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
-        // These tasks review the leader's memory, and have no queue in the tables.
+        // These tasks have no queue in the tables.
         PeriodicTask::ForgetHanded | PeriodicTask::CountTotals => None,
     }
 }
@@ -107,8 +106,8 @@ impl Backlog {
         Self { began_ms: now.mono_ms, behind_since: BTreeMap::new(), first_seen: BTreeMap::new() }
     }
 
-    /// Returns each task's name, and how long its oldest item is overdue. An `Undated` item counts as due from the
-    /// first call that saw it.
+    /// Returns each task's name, and how long its oldest item is overdue, minus the task's interval. An `Undated` item
+    /// counts as due from the first call that saw it.
     ///
     /// Time during which no leader could have done the work does not count. For example, after an outage, a
     /// pause or a shortened retention, the delay starts at 0 even if the item is days old.

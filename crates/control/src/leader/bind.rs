@@ -97,7 +97,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Handles Binds that were queued as if they arrived now, because they may have to be [postponed](Postponed).
+    /// Handles queued Binds like new ones, because they may have to be [postponed](Postponed). Refuses them as stale
+    /// if the terminal already has a postponed Bind, which is newer.
     fn readmit(&mut self, key: &Key, queued: impl IntoIterator<Item = BindRequest>) {
         let has_newer = self.postponed.has(key);
         for bind_request in queued {
@@ -368,8 +369,8 @@ impl Binder<'_> {
         self.readmit(key, next);
     }
 
-    /// Completes a Bind: binds the connection or refuses it, and then handles the Bind queued behind it. `numbered` is
-    /// the terminal's number, which may be a temporary one.
+    /// Completes a Bind: binds the connection or refuses it, unless its link has closed. Then handles the Bind queued
+    /// behind it. `numbered` is the terminal's number, which may be a temporary one.
     fn finish(&mut self, key: &Key, numbered: Option<TerminalNo>, opened: Opened) {
         let Some(job) = self.queue.finish(key) else { return };
         let Some((_, edge)) = self.roster.edges.on(job.bind_request.link) else {

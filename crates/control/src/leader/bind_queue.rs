@@ -25,8 +25,8 @@ const TAKEOVER_WAIT_MS: u64 = 2_000;
 /// publishes are being committed or the leader holds back session requests, because the old connection's last messages
 /// may be queued behind those.
 const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
-/// The most Binds that advance in one turn. The loss of an edge may end the waits of thousands at once, and the leader
-/// responds to no heartbeat during a turn.
+/// The most Binds that one turn takes from `BindQueue::ready`. The loss of an edge may end the waits of thousands at
+/// once, and the leader responds to no heartbeat during a turn.
 const ADVANCED_TOGETHER_MAX: usize = 64;
 
 pub(super) type Key = (AppId, TerminalId);
@@ -55,7 +55,7 @@ pub(super) struct Job {
     pub(super) bind_request: BindRequest,
     pub(super) next: Option<BindRequest>,
     pub(super) stage: Stage,
-    /// The deliveries that the old connection had written and the terminal had not acknowledged.
+    /// The unacknowledged QoS 1 deliveries that the old edge reported when it confirmed the takeover.
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
     /// The epoch of the old binding, once its edge has confirmed closing it.
     pub(super) taken_over: Option<Epoch>,
@@ -125,7 +125,8 @@ pub(super) struct BindQueue {
     after_losses: BTreeMap<LossNo, Vec<Key>>,
     /// The progress of each edge, from its `Hello` until its incarnation ends.
     receipts: BTreeMap<NodeId, Progress>,
-    /// The monotonic time until which takeovers do not time out, because session requests were recently held back.
+    /// The monotonic time until which takeovers may wait beyond `TAKEOVER_WAIT_MS`, because session requests were
+    /// recently held back.
     takeovers_extended_until_ms: u64,
     epoch_counter: u64,
 }

@@ -132,7 +132,7 @@ impl Connected {
 
     /// Proposes the next batch of changes to the tables' set, if there are any. Terminals are removed only if
     /// `may_remove`, and if they are not in `staying`. The caller sets `may_remove` once every push written
-    /// to an ended connection is logged.
+    /// to an ended connection is logged. A command without changes is proposed only to clear `may_be_replaced`.
     pub(super) fn propose(
         &mut self,
         cx: &mut Context,

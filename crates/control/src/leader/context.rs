@@ -10,7 +10,8 @@ use super::{event::Now, output::Output, timeouts::Timeouts, timings::Timings};
 /// The settings that the leader applies. All but the timeouts may change during a term.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The longest time that a PUBLISH stays deliverable, in milliseconds.
+    /// The setting `push.ttl_max`, in milliseconds. It limits a PUBLISH's Message Expiry Interval. For a PUBLISH
+    /// without one, see `publish_lifetime_ms`.
     pub ttl_max_ms: u64,
     /// How long settled pushes are kept, in milliseconds.
     pub retention_ms: u64,
@@ -40,7 +41,7 @@ pub(super) struct Context {
     pub(super) tables: Tables,
     pub(super) out: Output,
     pub(super) timings: Timings,
-    /// A restore or recovery has paused delivery: no terminal is sent anything, and none becomes live.
+    /// Whether a restore or recovery has paused delivery: no push is dispatched, and no pull is served.
     pub(super) is_delivery_paused: bool,
     /// This leader cannot read the keys of some push services, and may yield to a node that can.
     pub(super) yields_for_keys: bool,
