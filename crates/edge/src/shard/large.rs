@@ -1,8 +1,8 @@
 //! Enforces the limits on the size of packets.
 //!
-//! A packet beyond the default size limit is read only once the edge's [memory budget](crate::large_budget)
-//! has room for all of it. Otherwise several partly read packets could exhaust the budget, and none could
-//! finish. Until there is room, the connection is paused, and retries at each tick. A packet that has its
+//! A packet beyond the default size limit is read only once its whole length is reserved in the edge's
+//! [memory budget](crate::large_budget). Otherwise several partly read packets could exhaust the budget, and none
+//! could finish. While the budget is used up, the connection is paused and retries later. A packet that has its
 //! reservation must keep arriving at a minimum rate, because others may be waiting for the memory.
 
 use cluster_proto::limits::MQTT_PACKET_LEN_DEFAULT;

@@ -27,9 +27,9 @@ pub(super) struct Waiting {
     pub(super) connections: Vec<(u32, u64)>,
     /// The push's expiry, if best-effort subscribers get it too.
     pub(super) best_effort: Option<EdgeMs>,
-    /// The terminals in the push's audience. They get the push with status, and so get no best-effort copy.
+    /// The terminals that get no best-effort copy, because they are in the push's audience and get it with status.
     pub(super) targets: TerminalSet,
-    /// The best-effort subscribers that are in their quiet hours.
+    /// The terminals that get no best-effort copy, because they are in their quiet hours.
     pub(super) muted: Option<Arc<TerminalSet>>,
 }
 

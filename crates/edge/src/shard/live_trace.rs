@@ -26,7 +26,7 @@ pub(super) struct Claimed {
     terminal: TerminalId,
 }
 
-/// A CONNECT whose event waits until the login steps have determined its app.
+/// The details of a CONNECT for its trace event, which may have to wait until the login steps have determined the app.
 #[derive(Debug)]
 pub(super) struct HeldConnect {
     serial: u64,
@@ -36,7 +36,7 @@ pub(super) struct HeldConnect {
     credential: String,
     /// The terminal that the client id, credential or certificate names.
     terminal: Option<TerminalId>,
-    /// The traced app whose name is the CONNECT's user name.
+    /// The traced app that the CONNECT's user name selects. Without a user name or login steps, that is `default`.
     named_app: Option<AppId>,
 }
 
@@ -138,7 +138,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Traces dropped messages without status. The session does not report which cause applied.
+    /// Traces dropped messages without status. The session does not report why it dropped them.
     #[cold]
     pub(super) fn trace_dropped(&self, slot: u32, dropped: u64) {
         if let Some(about) = self.about(slot) {
@@ -182,7 +182,7 @@ impl<T: Transport> Shard<T> {
         let has_steps = !logins.has_policy()
             || logins.policy().chain.asks(socket.kind(), &connect.client_id)
             || (connect.client_id.is_empty() && logins.policy().chain.ids().next().is_some());
-        // A login step may take the terminal id from a token's claim instead of the client id.
+        // With login steps, the CONNECT may belong to any terminal, because a step may take the id from a token.
         let may_be =
             |id: &TerminalId| has_steps || connect.client_id.is_empty() || id.as_str() == connect.client_id;
         let mut subjects = self.shared.live_traces.subjects();
@@ -267,8 +267,8 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Traces each login step's refusal under that step's app. The `connect` event reveals the client's
-    /// address and will, so it is emitted only if the device cannot belong to another app: the first step has
-    /// checked its password, and all refusing steps belong to one app.
+    /// address and will, so it is emitted only if the device cannot belong to another app: all refusing steps
+    /// belong to one app, and the first of them has checked the password.
     fn show_refusals(&self, held: &HeldConnect, refusals: &[StepRefusal], code: Reason) {
         let is_one_app = refusals.windows(2).all(|pair| pair[0].app == pair[1].app);
         for (index, refusal) in refusals.iter().enumerate() {

@@ -43,8 +43,7 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn metadata_fetched(&mut self, wave: PushId, metadata: Option<&PushMetadata>) {
         let recall = metadata.filter(|it| it.is_recalled).map(|it| Recall { id: it.id, wave });
-        // Sessions share two copies of the message. The one for dispatched pushes has the timestamp for
-        // measuring latency. The one for pulled pushes has none.
+        // Sessions share two copies of the message: one with the timestamp for measuring latency, and one without.
         let mut copies: [Option<Outgoing>; 2] = [None, None];
         let mut describe = |plain: &Outgoing| {
             let copy = || described_copy(plain, wave, metadata);

@@ -7,8 +7,8 @@ use fabric_core::token_bucket::{Rate, TokenBucket};
 use super::{Shard, Transport};
 use crate::{Limits, large_budget::Arriving, log_limiter::Limit};
 
-/// The bucket size, in seconds of the rate. Pauses end only at a tick, once a second, so a bucket of one second could
-/// fill up before the tick, and the terminal would lose part of its rate.
+/// The bucket size, in seconds of the rate. A pause ends only at a later tick, so a bucket of one second could fill up
+/// before then, and the terminal would lose part of its rate.
 const BURST_S: u64 = 2;
 
 /// The rate limits, which apply to each connection separately.

@@ -121,8 +121,8 @@ use super::{
 const READ_LEN: usize = 64 * 1024;
 /// A connection gets pushes until it has this many bytes of unwritten output. Its session then queues them.
 const OUT_ROOM: usize = 64 * 1024;
-/// Like `OUT_ROOM`, for messages without status. It is larger because sessions drop those instead of queueing
-/// them when there is no room, so it must hold a whole [`burst`].
+/// Like `OUT_ROOM`, for messages without status. It is larger because sessions drop most of those instead of
+/// queueing them when there is no room, so it must hold a whole [`burst`].
 const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
 /// A connection with this many bytes of unwritten output is not read from, because its terminal is not
 /// reading the responses. Deliveries alone never reach this limit: they exceed `TRANSIENT_ROOM` by at most
@@ -132,7 +132,8 @@ const OUT_PAUSE: usize = MQTT_PACKET_LEN_DEFAULT + 2 * TRANSIENT_ROOM;
 const CLOSING_MS: u64 = 2_000;
 /// The resolution of timeouts.
 const TICK_MS: u64 = 1_000;
-/// While this many messages wait for a busy hub, further QoS 0 messages that need no response are dropped.
+/// While this many messages wait for a busy hub, further QoS 0 messages are not passed to the hub, unless their session
+/// waits for the hub's response.
 const GATHERED_TRANSIENT_MAX: usize = 16 * 1024;
 /// A bundle of terminals' messages for the log may wait for more while it has fewer than this many.
 const SMALL_BUNDLE: usize = 8;
@@ -335,7 +336,7 @@ impl<T: Transport> Shard<T> {
         self.written.tell(clock);
     }
 
-    /// Starts a batch of work, which [`Shard::finish`] ends.
+    /// Updates the time and the tracing state before a piece of work.
     fn begin(&mut self, now: Now) {
         (self.now_ms, self.wall_s) = (now.ms, now.wall_ms / 1_000);
         self.is_traced = self.shared.live_traces.is_any();
@@ -366,7 +367,8 @@ impl<T: Transport> Shard<T> {
         writable_connection.map_or(0, |connection| most.saturating_sub(connection.out.len()))
     }
 
-    /// Sets a timer for the connection's next deadline, unless an earlier timer is set.
+    /// Sets a timer for the connection's next deadline, or for `TICK_MS` from now if the connection is stalled. Does
+    /// nothing if an earlier timer is set.
     fn arm(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         let deadline =

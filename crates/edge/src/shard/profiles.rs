@@ -1,4 +1,4 @@
-//! Forwards terminals' reports of their language and time zone to the hub.
+//! Forwards terminals' reports of their language, time zone and quiet hours to the hub.
 
 use cluster_proto::{link::PublishResult, profile::ProfileChange};
 use fabric_core::mqtt::RequestNo;

@@ -20,7 +20,7 @@ pub(super) const DISCONNECT: u8 = 0xe0;
 impl<T: Transport> Shard<T> {
     /// Checks a connection whose decoding is paused. If its output is full, closes it once the terminal has stopped
     /// reading, or at once with `disconnect_on_full_output`. If its output is not full, handles its pings and
-    /// acknowledgements. Called once a second.
+    /// acknowledgements.
     pub(super) fn poll_stalled(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
@@ -75,7 +75,7 @@ impl<T: Transport> Shard<T> {
         let before = unread.len();
         while unread.len() < READ_AHEAD_MAX {
             unread.reserve(READ_LEN / 16);
-            // EOF and errors are ignored here, because the next regular read sees them again.
+            // EOF and errors are ignored here. A later regular read detects that the connection has ended.
             let Ok(1..) = connection.socket.try_read(&mut unread, READ_LEN) else { break };
         }
         let count = (unread.len() - before) as u64;
