@@ -177,7 +177,8 @@ impl<T: Transport> Shard<T> {
             self.trace_granted(slot, grant);
         }
         match (purpose, result.map(|grant| self.within_certificate(slot, grant))) {
-            // Only authenticated terminals learn the addresses of other edges.
+            // Redirect only after authentication, because a redirect reveals another edge's address.
+            // A draining edge does not wait for that: see `authenticate`.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
             (Purpose::Connect, mut result) => {
                 self.follow_limits();

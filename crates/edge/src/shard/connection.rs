@@ -34,7 +34,7 @@ pub(crate) struct Connection<T> {
     /// The time of the last progress in writing. While the socket is full, it advances only in proportion to
     /// the bytes written: see [`fabric_core::mqtt::credit`].
     pub(super) progress_ms: EdgeMs,
-    /// Whether packets in `unread` wait for the output to shrink.
+    /// Whether decoding has paused for a full output, and must be resumed once the output shrinks.
     pub(super) is_paused_by_output: bool,
     /// Whether a tick found the connection waiting for the leader, and there has been no regular read since. A pause
     /// for a rate limit, a large packet or a full output does not set this.
@@ -64,9 +64,9 @@ pub(super) enum Ready {
 }
 
 impl<T: Transport> Connection<T> {
-    /// Returns whether the socket should be read. It is not read while packets wait for the leader, for the rate limit
-    /// or for a full output, so that TCP flow control slows the terminal down. Two kinds of connection are read only to
-    /// detect their end: a closing one, and one with `outlived_link` that still waits for its CONNACK.
+    /// Returns whether the socket should get a regular read. It gets none while packets wait for the leader, for the
+    /// rate limit or for a full output, so that TCP flow control slows the terminal down. Two kinds of connection are
+    /// read only to detect their end: a closing one, and one with `outlived_link` that still waits for its CONNACK.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
@@ -91,7 +91,7 @@ impl<T: Transport> Connection<T> {
     }
 
     /// Returns whether a stalled connection should be searched for acknowledgements: it has been stalled
-    /// since a tick, it has pushes in flight, and more bytes have arrived.
+    /// since a tick, its output is not full, it has pushes in flight, and more bytes have arrived.
     pub(super) fn may_have_acknowledged(&self) -> bool {
         self.has_stalled_long
             && self.is_stalled()

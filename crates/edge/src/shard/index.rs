@@ -33,7 +33,7 @@ impl Index {
         Self { interest, ..Self::default() }
     }
 
-    /// Adds a subscription. If it is the first of its filter, appends `FilterAdded` to `news`.
+    /// Adds a subscription. Appends `FilterAdded` to `news` if it is its filter's first, or first best-effort one.
     pub(crate) fn add(
         &mut self,
         app: AppId,
@@ -59,7 +59,7 @@ impl Index {
         }
     }
 
-    /// Removes a subscription. If it was the last of its filter, appends `FilterRemoved` to `news`.
+    /// Removes a subscription. Appends `FilterRemoved` to `news` if it was its filter's last, or last best-effort one.
     pub(crate) fn remove(
         &mut self,
         app: AppId,

@@ -245,8 +245,8 @@ impl<T: Transport> Shard<T> {
     /// If the next leader bound that dead connection, it would take over the terminal's newer one, and the
     /// will would be published twice.
     ///
-    /// Other connections are not read before CONNACK, because a terminal may shut down its sending half and
-    /// still wait for the response.
+    /// Other connections are not read between CONNECT and CONNACK, because a terminal may shut down its sending half
+    /// and still wait for the response.
     pub(super) fn notice_hang_up(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_binding())
         else {
@@ -365,8 +365,9 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Shuts down writing once a closing connection's output is written. The socket stays open until the deadline,
-    /// because closing it with unread input would reset it and discard data that the terminal has not read yet.
+    /// Shuts down writing once a closing connection's output is written. The socket stays open until the terminal
+    /// closes it or the deadline passes. Closing it with unread input would reset it, and discard data that the
+    /// terminal has not read yet.
     fn shut_down_writing(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
@@ -378,7 +379,7 @@ impl<T: Transport> Shard<T> {
         self.arm(slot);
     }
 
-    /// Handles the connections whose timers have fired.
+    /// Continues pending ACL updates, sends WebSocket pings, and handles the connections whose timers have fired.
     pub(crate) fn tick(&mut self, now: Now) {
         self.begin(now);
         self.apply_pending_acls();

@@ -45,7 +45,7 @@ impl<M: MessageHandle> Session<M> {
     }
 
     /// Handles the response to [`Action::Pull`]. `pushes` has the urgent ones first, and each priority in dispatch
-    /// order. `is_live` means that no further push is owed.
+    /// order. `is_live` means that this is the last page.
     pub fn handle_owed(
         &mut self,
         at: Moment,
@@ -100,9 +100,10 @@ impl<M: MessageHandle> Session<M> {
     /// Withdraws a push of the terminal or of a share, at the leader's request.
     ///
     /// If the push was not written, the receipt `NotWritten` is emitted at once, even if the push never
-    /// arrived or has expired. If it was written, the receipt follows the terminal's acknowledgement. The
-    /// leader repeats its request until it has a receipt. A repetition after [`WITHDRAWN_ACK_WAIT_S`] reports
-    /// a push that is still unacknowledged as `Sent`.
+    /// arrived or has expired. A resumed push that has not been resent is reported as `Sent` at once. If this
+    /// connection has written the push, the receipt follows the terminal's acknowledgement. The leader repeats
+    /// its request until it has a receipt. A repetition after [`WITHDRAWN_ACK_WAIT_S`] reports a push that is
+    /// still unacknowledged as `Sent`.
     pub fn withdraw(
         &mut self,
         at: Moment,
@@ -171,8 +172,7 @@ impl<M: MessageHandle> Session<M> {
 
     /// Restarts deliveries after the edge's resume has reported this session to the leader.
     ///
-    /// A pull that seems outstanding is repeated, because it was never sent. That happens if the last
-    /// response on the old link bound the session, which then pulled while there was no link.
+    /// An outstanding pull is repeated, because the session may have pulled while there was no link.
     pub fn link_ready(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         live.is_link_lost = false;
@@ -182,7 +182,7 @@ impl<M: MessageHandle> Session<M> {
         if let Some(asks) = &mut live.asks {
             asks.restart();
         }
-        // No other input may arrive to flush the queue.
+        // Flush now, because there might be no later input that does.
         live.flush(cx, at, out);
     }
 

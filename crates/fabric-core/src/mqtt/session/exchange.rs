@@ -147,8 +147,8 @@ impl<M: MessageHandle> Live<M> {
         known.then_some(*entry)
     }
 
-    /// Frees a packet id. For a QoS 2 exchange of a persistent session, also has its end committed, before
-    /// any later exchange can reuse the id.
+    /// Frees a packet id. For a QoS 2 exchange of a persistent session, also requests the commit of its end.
+    /// That commit precedes the steps of any later exchange with the same id.
     pub(super) fn free_packet_id(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         let recorded = self.is_persistent();
         let Some(entry) = self.deliveries.window.remove(packet_id) else { return };

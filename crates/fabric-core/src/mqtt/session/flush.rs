@@ -310,8 +310,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Returns the Subscription Identifiers and RETAIN flag for a queued message, or `None` if it has no status and its
-    /// subscription is gone. For a retained message, also records in `asks` that it has left the queue.
+    /// Returns the Subscription Identifiers and RETAIN flag for a queued message, or `None` if it has no status and is
+    /// no longer wanted. For a retained message, also records in `asks` that it has left the queue.
     fn view(
         &mut self,
         message: &Message,

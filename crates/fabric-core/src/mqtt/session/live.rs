@@ -32,8 +32,8 @@ const LAST_MESSAGES_MAX: usize = 32 * 1024;
 /// packet id is compared with all earlier ones. Further messages are neither read nor acknowledged.
 const LAST_EXCHANGES_MAX: u16 = 4_096;
 
-/// A session whose CONNACK was sent. An idle one holds no heap memory except for its subscriptions and topic
-/// aliases.
+/// A session whose CONNACK was sent. An idle one normally holds no heap memory except for its subscriptions and
+/// topic aliases.
 #[derive(Debug)]
 pub(super) struct Live<M> {
     pub(super) no: Option<TerminalNo>,

@@ -108,8 +108,8 @@ impl Default for SessionConfig {
 pub struct Changed {
     pub no: TerminalNo,
     pub session: SessionId,
-    /// The number of the change's command, counted over the whole log. Later pushes and retained messages reach the
-    /// new subscriptions as live messages.
+    /// The number of the change's command, counted over the whole log, or a later number if the request was repeated.
+    /// Later pushes and retained messages reach the new subscriptions as live messages.
     pub index: u64,
     /// The last push before the command `index`; 0 if the leader does not report it.
     pub after: PushId,
@@ -139,8 +139,7 @@ pub enum OfferResult<'a, M> {
 ///       ▼                       ▼                       ▼                ▼
 ///     Closed ◄──────────────────┴───────────────────────┴────────────────┘
 /// ```
-/// - *Inputs* are the `handle_*` methods, `withdraw`, `offer_untracked`, `link_*` and `close`. After `Closed` all of
-///   them do nothing.
+/// - *Inputs* are the methods that take `&mut self`. After `Closed`, none of them produces an action.
 /// - *Outputs* are pushed to `out`, and must be performed in order. [`Action::Close`] is the last.
 /// - *Back-pressure*: read packets only while [`Session::may_read`]; deliveries respect [`Moment::room`], and while
 ///   [`Session::has_waiting`] the caller calls [`Session::handle_writable`] when there is room again.
@@ -164,7 +163,7 @@ struct Context {
     grant: Option<Box<Grant>>,
     /// The will's topic, for checking it against later rules. The leader keeps the will itself.
     will_topic: Option<Box<str>>,
-    /// Whether CONNECT had the Authentication Method [`AUTH_METHOD`].
+    /// Whether CONNECT had an Authentication Method. Only [`AUTH_METHOD`] is accepted.
     enhanced: bool,
     /// Request Problem Information: whether Reason Strings are sent.
     problem_information: bool,
@@ -276,12 +275,14 @@ impl<M: MessageHandle> Session<M> {
         self.live()?.receive_maximum
     }
 
-    /// Returns the last ordinary push that was queued, or 0 if there was none since CONNACK or the last rewind.
+    /// Returns the terminal's last ordinary push that was queued or written, or 0 if there was none since CONNACK or
+    /// the last rewind.
     pub fn after(&self) -> PushId {
         self.live().map_or(PushId(0), |live| live.deliveries.after.ordinary)
     }
 
-    /// Returns whether the terminal was live when the link was lost, so that it needs no pull after the edge's resume.
+    /// Returns whether the terminal needs no pull after the edge's resume: it was live when the link was lost, and the
+    /// edge has discarded none of its pushes.
     pub fn is_paused(&self) -> bool {
         self.live().is_some_and(|live| live.deliveries.feed == Feed::Paused)
     }

@@ -1,8 +1,8 @@
 //! Ensures that packets take effect in the order in which the terminal sent them.
 //!
 //! Publishes and subscription changes reach the leader on separate streams, and some never leave the edge. A packet
-//! that could overtake an earlier one is therefore deferred until the earlier one has its response, and nothing is read
-//! meanwhile.
+//! that could overtake an earlier one is therefore deferred until the earlier one has its response. The packets behind
+//! it wait too, except pings and acknowledgements of deliveries.
 //!
 //! QoS 1 and 2 messages reach subscribers through the log, while QoS 0 messages normally take a faster, direct route.
 //! With `ordered_qos0`, a QoS 0 message that could overtake a logged one goes through the log too: see

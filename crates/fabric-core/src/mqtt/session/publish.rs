@@ -226,7 +226,7 @@ impl<M: MessageHandle> Live<M> {
         let reason = match result {
             Ok(PublishOutcome::Accepted) => Reason::SUCCESS,
             Ok(PublishOutcome::NoSubscribers) => Reason::NO_MATCHING_SUBSCRIBERS,
-            // The leader does not send these outcomes in response to a single message.
+            // The hub handles these outcomes itself, and does not pass them to a session.
             Ok(PublishOutcome::Each(_) | PublishOutcome::Delay { .. }) => Reason::UNSPECIFIED_ERROR,
             Err(refused) => reason::refused_request(refused),
         };

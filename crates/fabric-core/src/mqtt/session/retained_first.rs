@@ -15,7 +15,7 @@ use crate::mqtt::{action::MessageHandle, deliveries::Waiting, held::Subscription
 
 impl<M: MessageHandle> Live<M> {
     /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8,
-    /// where the leader reports which push each page follows. `is_supported` is set only with the first
+    /// where the leader reports which push each page follows. `is_supported` is not set before the first
     /// packet after CONNECT. Until then, `has_resumed_retained` stands in for it, because lower levels do not
     /// record undelivered retained messages.
     pub(super) fn keeps_retained_first(&self) -> bool {

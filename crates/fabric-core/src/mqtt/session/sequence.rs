@@ -14,8 +14,8 @@ pub(super) struct Sequence {
     /// Whether the cluster's level is high enough to relay QoS 0 messages through the log.
     pub(super) is_supported: bool,
     /// Whether a message that went through the log may not have reached its subscribers' edges yet. Only the
-    /// leader's response to a logged QoS 0 message clears this, because only that response is sent behind the
-    /// deliveries.
+    /// leader's response to a logged QoS 0 message clears this, because only that response is certain to follow
+    /// the deliveries.
     is_in_log: bool,
     /// Whether a link was lost while messages waited for their commit. Their responses may then arrive ahead
     /// of their deliveries, so `is_in_log` stays set for one more QoS 0 message.
