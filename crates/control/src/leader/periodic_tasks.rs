@@ -132,7 +132,7 @@ impl PeriodicTask {
             // Start small, because one wave may write rows for many blocks. Allow large steps, because every accepted
             // push may be a scheduled one.
             Self::ReleasePushes => Bounds { least: 16, doubled: 256, most: 16_384 },
-            // `SettleOffline`, `Collapse` and `RecallHalted` propose a command for each item.
+            // Limit the steps of `SettleOffline`, `Collapse` and `RecallHalted`, which may propose a command per item.
             Self::SettleOffline => Bounds { least: 256, doubled: 1_024, most: 4_096 },
             Self::Collapse => Bounds { least: 64, doubled: 256, most: 1_024 },
             Self::TakeBack => Bounds { least: 256, doubled: 1_024, most: 4_096 },
@@ -141,9 +141,9 @@ impl PeriodicTask {
             Self::EndLostConnections | Self::HandOver => {
                 Bounds { least: 1_024, doubled: 1_024, most: 16_384 }
             }
-            // Each item may be a large set.
+            // Keep the steps small, because each item may be a large set.
             Self::ExpireCaps => Bounds { least: 64, doubled: 128, most: 512 },
-            // Apply limits the step by its budget.
+            // This task ignores the limit, because apply ends the step when its budget is spent.
             Self::Erase => Bounds { least: 1, doubled: 1, most: 1 },
             Self::IndexUsers => Bounds { least: 1_024, doubled: 1_024, most: 8_192 },
             // A step also ends after 8 MiB.
@@ -243,13 +243,14 @@ impl PeriodicTasks {
         then.log_ms
     }
 
-    /// Records that the task has proposed a step, and waits for the result.
+    /// Records that the task has proposed a step. The task is not due while it waits for the result, for at most
+    /// `UNDER_WAY_MS`.
     pub(super) fn under_way(&mut self, now: Now, applied: Position, task: PeriodicTask) {
         self.proposed.insert(task, (now, applied));
         self.due_ms.insert(task, now.mono_ms + UNDER_WAY_MS);
     }
 
-    /// Makes the task due on the next tick.
+    /// Makes the task due now.
     pub(super) fn make_due(&mut self, task: PeriodicTask) {
         self.due_ms.remove(&task);
     }

@@ -102,7 +102,7 @@ fn is_being_restored(cx: &Context, roster: &Roster, key: &Key) -> bool {
         return false;
     }
     let Some(no) = cx.tables.terminal_no(key.0, &key.1) else { return false };
-    // Once the terminal has connected elsewhere, the report is outdated.
+    // Ignore a restoring edge's report of the terminal if the terminal is bound at another edge.
     let is_reported = |(node, edge): (_, &Edge)| {
         edge.is_restoring_with(no) && roster.edge_of(no).is_none_or(|bound_at| bound_at == node)
     };

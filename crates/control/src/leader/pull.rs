@@ -120,7 +120,8 @@ impl Pulls {
         self.queued.len() > QUEUED_MAX
     }
 
-    /// Like [`Self::pull`] for one turn's batch of the queued pulls, with one frame of pages per link.
+    /// Like [`Self::pull`] for one turn's batch of the queued pulls. The pages for one link share a frame, if its edge
+    /// supports that.
     pub(super) fn pull_queued(
         &mut self,
         cx: &mut Context,

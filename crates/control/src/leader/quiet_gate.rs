@@ -53,8 +53,8 @@ impl QuietGate {
         self.rewinding.remove(no.0);
     }
 
-    /// Returns an app's default quiet hours for [`Self::is_closed_under`], valid during one event. Returns `None` if no
-    /// terminal of the app has quiet hours.
+    /// Returns an app's default quiet hours for [`Self::is_closed_under`], valid during one event. Returns `None` if
+    /// the app and its terminals have never had quiet hours.
     pub(super) fn hours_of(&mut self, cx: &Context, app: AppId) -> Option<AppHours> {
         self.profiles.begin(&cx.tables, app, cx.now.log_ms)
     }

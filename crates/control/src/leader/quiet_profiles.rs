@@ -1,4 +1,4 @@
-//! Caches the quiet hours and time zones of terminals, so that a push to a few terminals reads no profile.
+//! Caches the quiet hours and time zones of terminals, so that dispatching a bundled push rarely reads a profile.
 //!
 //! Terminals share few combinations of the two, so the cache keeps each combination once, and two bytes per terminal.
 
@@ -46,7 +46,7 @@ pub(super) struct AppHours {
 
 impl QuietProfiles {
     /// Updates the cache with all applied profile changes, and returns the app's defaults for a series of `is_quiet`
-    /// calls. Returns `None` if no terminal of the app can be in quiet hours.
+    /// calls. Returns `None` if the app and its terminals have never had quiet hours.
     pub(super) fn begin(&mut self, tables: &Tables, app: AppId, now_ms: u64) -> Option<AppHours> {
         if !tables.app_has_quiet_hours(app) {
             return None;

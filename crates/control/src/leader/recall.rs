@@ -25,7 +25,7 @@ impl Recaller<'_> {
         reply: oneshot::Sender<ProposalResult>,
     ) {
         if !self.flight.is_known() {
-            // The pushes in flight are not known yet. The caller retries, unless it has stopped waiting.
+            // Fail until the pushes in flight are known. The caller may have stopped waiting.
             let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
             return;
         }

@@ -29,7 +29,7 @@ pub(super) struct Relay {
     routes: Routes,
     /// The edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
-    /// `false` if no edge has a best-effort filter, so that dispatch need not lock `routes` for each push.
+    /// Whether any edge may have a best-effort filter. If not, dispatch need not lock `routes` for each push.
     may_have_best_effort: bool,
 }
 

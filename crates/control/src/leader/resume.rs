@@ -11,8 +11,8 @@
 //! - A Bind for one of its terminals is [postponed](super::postponed).
 //!
 //! A `Push` or `Relay` that the edge may have read before it resumed is refused as `Stale` if its terminal is bound to
-//! another edge: this leader may not know the connection that sent it. For an edge below level 9, which does not report
-//! its last publish, this applies for one lease (5 s) after the resume.
+//! another edge: this leader may not know the connection that sent it. An edge of level 8 does not report its last
+//! publish, so this applies for one lease (5 s) after its resume. Older edges are exempt.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -37,7 +37,8 @@ use crate::quiet::is_quiet;
 
 /// The most terminals or pushes that one step restores. A step restores at most one frame of filters.
 pub(super) const STEP_ITEMS: usize = 256;
-/// While any app has quiet hours, a terminal counts as this many items, because its pending pushes may have to be read.
+/// Once the cluster has had quiet hours, a terminal counts as this many items, because its pending pushes may have to
+/// be read.
 const ITEMS_WITH_QUIET_HOURS: usize = 8;
 
 #[derive(Debug)]

@@ -41,8 +41,8 @@ pub(super) struct Terminals {
     pub(super) live: TerminalSet,
     /// The terminals that were bound before the edge's last resume, and that the resume has not confirmed yet.
     unconfirmed: TerminalSet,
-    /// The terminals that were bound before all receipts of their last connection had arrived, grouped by the deadline
-    /// for those receipts, in ascending order.
+    /// The terminals for which receipts of a previous connection may still arrive, grouped by the deadline for those
+    /// receipts, in ascending order.
     overlapping: VecDeque<(u64, TerminalSet)>,
     /// The terminals that disconnected in each of the last ticks, newest first. Kept only in a cluster with fallbacks.
     just_left: [TerminalSet; JUST_LEFT_TICKS],
@@ -57,13 +57,13 @@ pub(super) struct Roster {
     pub(super) missed_registrations: MissedRegistrations,
     pub(super) seen: Seen,
     pub(super) reconnects: Reconnects,
-    /// The terminals that a stopping or drained edge has disconnected, until that is logged.
+    /// The terminals that have disconnected from a stopping or drained edge, until that is logged.
     pub(super) sent_away: TerminalSet,
-    /// The deleted apps whose terminals are being disconnected.
+    /// The deleted apps whose revocation `disconnect_deleted_apps` has sent to the edges.
     pub(super) revoked_apps: BTreeSet<AppId>,
     presence: Presence,
     by_edge: BTreeMap<NodeId, Terminals>,
-    /// The connections that were replaced on another edge, and whose own edge has not reported their end.
+    /// The connections that count as taken over, and whose edge has not reported their end.
     replaced: BTreeMap<NodeId, BTreeSet<(AppId, TerminalId)>>,
 }
 
@@ -267,7 +267,7 @@ impl Roster {
         }
     }
 
-    /// Records that a terminal has connected elsewhere, while `node` may still have its previous connection.
+    /// Records that a terminal's connection at `node` counts as taken over, although it may still be open.
     pub(super) fn note_replaced(&mut self, node: NodeId, app: AppId, terminal: &TerminalId) {
         self.replaced.entry(node).or_default().insert((app, terminal.clone()));
     }
@@ -295,7 +295,7 @@ impl Roster {
         !self.replaced.is_empty() || !self.edges.all_have_reported()
     }
 
-    /// Takes the terminals that were connected under an earlier leader, and that no edge has reported to this one.
+    /// Takes the terminals that earlier leaders recorded as connected, and that may be at an edge that has not resumed.
     pub(super) fn take_unreported(&mut self) -> TerminalSet {
         let edges = self.by_edge.values();
         self.connected
@@ -310,8 +310,8 @@ impl Roster {
     /// Proposes additions to and removals from the connected set. Must be called at the end of each turn.
     pub(super) fn record_connected(&mut self, cx: &mut Context) {
         if self.connected.has_unreported() && self.edges.all_have_reported() {
-            // No edge has reported these terminals, so their connections have ended, and all that was written to them
-            // is known.
+            // Every edge has reported. So the connections of earlier terms that are not bound have ended, and all that
+            // was written to them is known.
             self.take_unreported();
         }
         if self.connected.is_due(&cx.tables) {
@@ -438,7 +438,7 @@ impl Roster {
     }
 
     /// Moves a client's binding from `Who::Unnumbered` to the number `no`, so that it can be owed pushes. Returns
-    /// whether there was such a binding. A client gets a number when it is registered, or with its first
+    /// whether a binding was moved. A client gets a number when it is registered, or with its first
     /// replicated subscription.
     pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let replaced = self.edge_of(no);
