@@ -1,5 +1,5 @@
-//! Collects the registered terminals that were connected today. About once a minute, those not recorded yet are written
-//! to the log.
+//! Collects the registered terminals that were connected or used their inbox today. About once a minute, those not
+//! recorded yet are written to the log.
 
 use cluster_proto::{TerminalNo, TerminalSet};
 use raft_store::{Command, CommandBody};
@@ -68,7 +68,7 @@ impl Seen {
         (!self.fresh.is_empty()).then(|| self.recorded.len())
     }
 
-    /// Handles the result of a `RecordSeen`, and returns whether to record more at once.
+    /// Handles the result of a `RecordSeen`, and returns whether to record more without the usual pause.
     pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &ProposalResult) -> bool {
         if day == self.day {
             let into = if result.is_ok() { &mut self.recorded } else { &mut self.fresh };

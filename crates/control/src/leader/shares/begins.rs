@@ -19,13 +19,13 @@ use crate::leader::{context::Context, event::LinkId, output::Waiting, roster::Ro
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProposedBegin {
     member: TerminalNo,
-    /// The link and sequence number of its batch.
+    /// The link and sequence number of the batch of receipts that contains the `Begin`.
     batch: (LinkId, u64),
 }
 
 impl Shares {
     /// Returns the QoS 2 steps to propose for a batch of receipts. These are the edge's own steps, plus a `Receive`
-    /// after each `Begin` for a push that another member may have, which ends that exchange without PUBLISH.
+    /// after each `Begin` for a pending push that another member may have, which ends that exchange without PUBLISH.
     pub(in crate::leader) fn screen_steps(
         &mut self,
         cx: &Context,

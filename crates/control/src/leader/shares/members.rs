@@ -1,10 +1,10 @@
 //! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes
-//! that they hold (were assigned, and have neither acknowledged nor given back).
+//! that they hold.
 //!
-//! The pushes of a member that disconnects go to other members, in order and ahead of newer pushes. From
-//! level 9, that happens at the member's `Unbind`, which follows the receipts for all that was written to it.
-//! A push that was still on its way to the edge cannot reach the member's next connection: it arrives before
-//! that connection is live.
+//! The pushes of a member that disconnects go to other members, in order and ahead of newer pushes, unless their QoS 2
+//! exchange has begun. From level 9, they are returned at the member's `Unbind`, which follows the receipts for all
+//! that was written to it. A push that was still on its way to the edge cannot reach the member's next connection: it
+//! arrives before that connection is live.
 //!
 //! Below level 9, or if the leader ends the binding itself, the leader first waits 400 ms for the last receipts.
 
@@ -22,7 +22,7 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 /// How long a member keeps its pushes if its connection's last receipts may still arrive: when the leader has removed
 /// the binding without waiting for the edge, or below level 9, where an Unbind can overtake the receipts.
 const LEAVING_MS: u64 = 400;
-/// How long a share's push is kept from all members while an edge may still send a receipt that settles it.
+/// The time limit for an edge's receipt in `HoldReason::ReportedReceipt` and `HoldReason::Closing`.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// A member whose connection has ended. It keeps its pushes until its last receipts have had time to arrive.
@@ -144,7 +144,7 @@ impl Shares {
     }
 
     /// Records that `member` already has `push` for `share`. Returns `false` only if the push is still pending and has
-    /// been assigned to another member meanwhile.
+    /// another holder.
     pub(in crate::leader) fn claim(
         &mut self,
         cx: &Context,
@@ -220,8 +220,9 @@ impl Shares {
         self.refresh_member(cx, roster, handed, no);
     }
 
-    /// Removes a member whose connection a resuming edge is told to close. Its QoS 2 pushes that only that edge knows
-    /// about (`unrecorded_qos_2_pushes`) are not reassigned until [`Self::restore`] knows whether the edge has them.
+    /// Removes a member whose connection a resuming edge is told to close. From level 9, its QoS 2 pushes that only
+    /// that edge knows about (`unrecorded_qos_2_pushes`) are not reassigned until [`Self::restore`] knows whether the
+    /// edge has them.
     pub(in crate::leader) fn member_not_restored(
         &mut self,
         cx: &Context,
@@ -263,8 +264,8 @@ impl Shares {
         }
     }
 
-    /// Removes a member that is bound at `node`, because another edge's resume has reported a newer connection. The
-    /// QoS 2 pushes that the older connection may have written wait for the receipts of `node`.
+    /// Removes a member whose connection at `node` is superseded by a newer one in another edge's resume. From level 9,
+    /// the QoS 2 pushes of a member without a persistent session wait for the receipts of `node`.
     pub(in crate::leader) fn member_superseded(
         &mut self,
         cx: &Context,
@@ -339,7 +340,8 @@ impl Shares {
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
         for (push, share) in unclaimed {
-            // The member that had the push is unknown. No member may be assigned the push until the receipt arrives.
+            // The member that had the push is unknown. To keep the push from being assigned before the receipt arrives,
+            // record the share as its holder or, for an older edge, any of the share's members there.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
@@ -377,7 +379,7 @@ impl Shares {
         push: PushId,
         reason: HoldReason,
     ) {
-        // A push whose exchange has begun stays with that member anyway.
+        // A push whose QoS 2 exchange has begun stays with the member that began it anyway.
         if cx.tables.begun_by(push, share).is_none() {
             self.claim(cx, handed, share, push, share, false);
             self.held_for_share.insert((push, share), reason);

@@ -2,8 +2,8 @@
 //! member; this module feeds it from the tables, and sends its decisions to the edges.
 //!
 //! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to an edge.
-//! Instead, each push is assigned to one member, which is the push's holder until it acknowledges the push or gives it
-//! back. Each QoS 0 message goes to one member too.
+//! Instead, each push is assigned to one member, which is the push's holder until the receipt is committed or the push
+//! is returned. Each QoS 0 message goes to one member too.
 //!
 //! From level 8 on, each assignment of a push to a member has a number, so that a late response to an old assignment
 //! does not take the push from its next member. A member that gives a push back is skipped until its next receipt or
@@ -114,7 +114,7 @@ impl Shares {
         self.turns.read_again_from(push);
     }
 
-    /// Assigns pending pushes to the members that have room for them. Called after every event.
+    /// Assigns pending pushes to the members that have room for them.
     pub(super) fn serve(
         &mut self,
         cx: &mut Context,
@@ -447,9 +447,9 @@ impl Shares {
     ) {
         let push = item.push;
         if item.outcome == Outcome::NotWritten {
-            // Ignore the receipt if it can only be from an earlier holder. A disconnected member holds a push
-            // only while its QoS 2 exchange exists, and the edge ends that exchange before it gives the push
-            // back.
+            // Ignore the receipt if it can only be from an earlier holder. A disconnected member that is not in
+            // `leaving` holds a push only while its QoS 2 exchange exists, and the edge ends that exchange before it
+            // gives the push back.
             let holder = self.turns.holder(share, push).filter(|no| {
                 roster.is_bound_at(*no, node)
                     || self.leaving.contains_key(no)

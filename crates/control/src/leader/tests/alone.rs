@@ -1,4 +1,4 @@
-//! Tests each of the leader's state machines in isolation, with only the context that it borrows.
+//! Tests parts of the leader in isolation, each with only the context that it borrows.
 
 use cluster_proto::command::{NewTerminal, Quotas};
 use fabric_core::link::{Binding, Who};

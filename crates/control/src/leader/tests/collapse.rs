@@ -57,7 +57,8 @@ fn an_acknowledgement_of_a_replaced_push_wins_and_a_lost_edge_leaves_it_as_sent(
     assert!(w.state_has(old, State::Sent, nos[1]));
 }
 
-/// Sends a push to both terminals and a newer one to the first. Returns both, and the uncommitted collapse proposal.
+/// Sends a push to both terminals and a newer one to the first. Returns the two pushes, and the uncommitted collapse
+/// proposal.
 fn replacing(w: &mut World) -> ([PushId; 2], (Token, Command)) {
     let old = push_keyed(w, &["tv-1", "tv-2"]);
     w.commits = false;
@@ -108,7 +109,7 @@ fn a_push_stays_for_whoever_the_newer_one_is_recalled_from_before_it_is_replaced
     assert_eq!(owed(w.page(a)), Some(vec![old]));
 }
 
-/// Otherwise a terminal that is catching up would wait forever while pushes with the same key keep arriving.
+/// If its pull waited, a terminal that is catching up would wait forever while pushes with the same key keep arriving.
 #[test]
 fn a_push_being_collapsed_is_served_to_a_pulling_terminal_and_then_withdrawn() {
     let mut w = World::new();
