@@ -22,7 +22,7 @@ pub(super) enum Phase {
     /// PUBLISH may be written when its turn comes.
     Ready,
     Sent,
-    /// PUBREC has arrived and is being committed. PUBREL is written after that.
+    /// The step to PUBREL, which usually follows PUBREC, is being committed. PUBREL is written after that.
     Receive(RequestNo),
     PubRelSent,
 }
@@ -79,12 +79,12 @@ pub(super) enum Progress {
 }
 
 impl InFlight {
-    /// Returns whether PUBLISH was written on this connection, so that the exchange counts for [MQTT-3.3.4-9].
+    /// Returns whether the exchange has no PUBLISH left to write, so that it counts for [MQTT-3.3.4-9].
     fn is_written(&self) -> bool {
         matches!(self.phase, Phase::Sent | Phase::Receive(_) | Phase::PubRelSent)
     }
 
-    /// Returns whether the terminal has yet to send PUBACK or PUBREC.
+    /// Returns whether the exchange has not advanced past its PUBLISH.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Begin(_) | Phase::Ready | Phase::Sent)
     }

@@ -85,8 +85,8 @@ impl Inbound {
         self.entries.len()
     }
 
-    /// Pauses reading until the next acknowledgement, unless this connection has already had one. Call it for
-    /// a resent PUBLISH before MQTT 5, where a refusal closes the connection.
+    /// Pauses reading until `pop_answered` has returned this connection's first answer. Call it for a resent PUBLISH
+    /// before MQTT 5, where a refusal closes the connection.
     ///
     /// If the message is refused again, the terminal reconnects and resends the messages behind it too.
     /// Without the pause, those would be published once more on every reconnect.
@@ -143,8 +143,8 @@ impl Inbound {
         self.used = self.used.saturating_add(u16::from(qos != Qos::AtMostOnce));
     }
 
-    /// Returns whether the topic filter `asked` matches a published message that still waits for its
-    /// acknowledgement.
+    /// Returns whether the topic filter `asked` matches a message that waits for its commit or its turn to be
+    /// acknowledged.
     pub(super) fn matches(&self, asked: &str) -> bool {
         if self.entries.is_empty() {
             return false;

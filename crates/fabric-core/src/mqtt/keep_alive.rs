@@ -28,7 +28,7 @@ impl KeepAlive {
         self.heard_ms = now_ms;
     }
 
-    /// Extends the deadline for `bytes` of a partly transferred packet: see [`credit`].
+    /// Extends the deadline for `bytes` that were transferred: see [`credit`].
     pub(super) fn progress(&mut self, now_ms: EdgeMs, bytes: usize) {
         self.heard_ms = credit(self.heard_ms, now_ms, bytes);
     }

@@ -213,7 +213,7 @@ pub struct Malformed {
     pub reason: Reason,
     /// A description for the log and the Reason String.
     pub what: &'static str,
-    /// The version, if it was decoded before the error. A response must use it.
+    /// The version that a response must use, if the decoder has determined one.
     pub version: Option<ProtocolVersion>,
 }
 

@@ -88,7 +88,8 @@ impl Permissions {
     }
 
     /// Returns whether the first matching rule allows the topic or filter `wanted`. An allow rule matches
-    /// only if it covers all of `wanted`. A deny rule matches if it overlaps `wanted` at all.
+    /// only if it covers all of `wanted`. A deny rule matches if it overlaps `wanted` at all. Without rules,
+    /// everything but `$SYS` is allowed.
     fn is_allowed(&self, action: TopicAction, wanted: &str) -> bool {
         let Some(rules) = &self.get().rules else { return !filter::is_sys_topic(wanted) };
         let matches = |rule: &&TopicRule| match rule.allows {

@@ -165,7 +165,8 @@ pub enum CloseCause {
     Peer(Reason),
     /// The terminal was silent for one and a half times the Keep Alive ([MQTT-3.1.2-22]).
     KeepAliveTimeout,
-    /// The credential expired during the connection. MQTT has no specific code for this, so 0x87 is sent.
+    /// The grant expired during the connection, for example with its credential or client certificate. MQTT has no
+    /// specific code for this, so 0x87 is sent.
     CredentialExpired,
     /// The leader ended the binding, or the edge itself found that the terminal is no longer authorized.
     Unbound(UnbindReason),
@@ -175,9 +176,9 @@ pub enum CloseCause {
     ServerUnavailable,
     /// The terminal reads too slowly: the connection's output is full.
     TooSlow,
-    /// This edge redirects its terminals temporarily.
+    /// The terminal is redirected temporarily.
     UseAnotherServer,
-    /// This edge redirects its terminals permanently.
+    /// The terminal is redirected permanently.
     ServerMoved,
 }
 
@@ -236,9 +237,9 @@ impl CloseCause {
 /// Why the authentication of a CONNECT, or a re-authentication, has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AuthRefusal {
-    /// No credential, or one that cannot be verified.
+    /// The credential or the secret for a login step is missing or cannot be verified.
     BadCredential,
-    /// An authentic credential that does not allow this connection, such as one for another terminal or app.
+    /// The client may not connect like this, for example because it names the wrong app or the id of a bridge.
     NotAuthorized,
     /// An authentic credential that is no longer valid.
     Denied(Denial),

@@ -1,8 +1,8 @@
 //! Tracks the retained messages that new subscriptions have yet to receive. They are requested from the
 //! leader page by page, in the order of their topics.
 //!
-//! An *ask* stands for the remaining retained messages of one subscription. Its *position* is the last topic
-//! that the subscription has received. A *live value* is a newly published message with the RETAIN flag.
+//! An *ask* stands for the remaining retained messages of one subscription. Its *position* is the topic
+//! after which they begin. A *live value* is a newly published message with the RETAIN flag.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -39,7 +39,8 @@ impl Ask {
 /// All asks of a session: at most one per subscription, plus those for single topics.
 ///
 /// One request is outstanding at a time, and the next page is requested only when the previous one is
-/// written. A terminal that does not read therefore holds at most one page in memory.
+/// written. A terminal that does not read therefore holds at most one page in memory, apart from
+/// `Origin::Trailing` messages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asks {
     asks: VecDeque<Ask>,
@@ -57,7 +58,7 @@ pub(super) struct Asks {
     request: Option<Request>,
     /// Whether requests are suspended until there is a leader again.
     parked: bool,
-    /// The ask of the page that is being written, whose `after` is the last topic written.
+    /// The ask of the most recent page. Its `after` advances as the page's messages are written.
     page: Option<Ask>,
     /// The last push before the leader read `page`. It is set until the page has been moved ahead of the live
     /// messages that wait for it.

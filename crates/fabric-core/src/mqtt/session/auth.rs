@@ -14,7 +14,7 @@ use crate::mqtt::{
     reason::{self, AuthRefusal, CloseCause, Denial, Reason},
 };
 
-/// The only supported Authentication Method. Its Authentication Data is a terminal credential.
+/// The only supported Authentication Method. Its Authentication Data is a credential or a secret for a login step.
 pub const AUTH_METHOD: &str = "JWT";
 
 /// Takes the credential out of a CONNECT: the Authentication Data if an Authentication Method is set, and otherwise the
@@ -100,7 +100,7 @@ impl<M: MessageHandle> Session<M> {
 }
 
 impl<M: MessageHandle> Live<M> {
-    /// Returns whether the will may be published, or `None` if CONNECT had no will.
+    /// Returns whether the will may be published, or `None` if the session has accepted no will.
     fn will_right(&self, cx: &Context) -> Option<WillRight> {
         let grant = cx.will_topic.as_ref().and(cx.grant.as_ref())?;
         Some(match self.will {

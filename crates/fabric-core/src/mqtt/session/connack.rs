@@ -27,8 +27,8 @@ impl<M: MessageHandle> Session<M> {
         if self.cx.version.is_v5() && packet_len_max < REFUSAL_LEN {
             return; // [MQTT-3.1.2-24]: the connection closes without a CONNACK
         }
-        // Omit properties that would exceed the Maximum Packet Size ([MQTT-3.2.2-19]). Without them, the CONNACK
-        // needs at most 8 bytes.
+        // Omit properties that would exceed the Maximum Packet Size ([MQTT-3.2.2-19]). Reserve 8 bytes for the rest
+        // of the CONNACK.
         let len = 8 + farewell.reference.map_or(0, |reference| 3 + reference.len());
         let referred = self.cx.version.is_v5() && len <= packet_len_max as usize;
         let properties = ConnAckProperties {

@@ -180,7 +180,7 @@ impl<M: MessageHandle> Session<M> {
 
     /// Handles the response to [`Action::Bind`]: sends CONNACK and resumes the session. `result` has one
     /// `Queued` for each entry of [`Bound::outbound`], in the same order. A `Queued` without a message waits
-    /// for `handle_payload`.
+    /// for `handle_payload`, unless only its PUBREL is left to send.
     pub fn handle_bound(
         &mut self,
         at: Moment,
