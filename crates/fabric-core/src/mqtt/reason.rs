@@ -247,7 +247,7 @@ pub enum AuthRefusal {
     Unavailable,
     /// The login should be retried later, for example because too many are in progress.
     Busy,
-    /// The app has reached its quota of terminals.
+    /// The app has reached its quota of terminals, or the terminal would have too many tags.
     Quota,
 }
 
