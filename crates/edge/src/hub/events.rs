@@ -1,5 +1,5 @@
 //! Sends connects and disconnects as events, for apps that have enabled them. They share the publish lane with the
-//! messages of terminals, and none is dropped.
+//! messages of terminals, and are queued even if the lane is full.
 //!
 //! The hub holds a connection's Unbind until its disconnect event is committed. So the terminal's next connection,
 //! on any edge, is ordered after everything that this connection sent. If the terminal reconnects to this edge,

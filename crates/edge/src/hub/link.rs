@@ -23,7 +23,7 @@ pub(super) struct Link {
     no: LinkNo,
     /// The level of the open connection.
     level: Option<Level>,
-    /// The level of the control group, once a leader has sent it.
+    /// The cluster's level, once it is known.
     group_level: Option<Level>,
 }
 

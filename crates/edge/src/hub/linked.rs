@@ -1,7 +1,7 @@
 //! [`Linked`] is the part of the hub that deals with the leader: the link, the bound terminals, and the requests
 //! that wait for a response. It lasts across links, and resets only some fields when a link is lost.
 //!
-//! [`Linked`] itself only routes messages to its fields, each of which handles one kind of request. An
+//! [`Linked`] mostly routes messages to its fields, each of which handles one kind of request. An
 //! operation that needs many fields borrows them through a short-lived struct such as [`Binder`].
 
 use std::{collections::VecDeque, mem};
@@ -54,7 +54,7 @@ pub(super) struct Linked {
     pub(super) payloads: Payloads,
     mutes: Mutes,
     pub(super) unreported: Unreported,
-    /// When a refusal by the leader may be logged again.
+    /// When a control node's refusal of this edge may be logged again.
     pub(super) log_refusal_at_ms: EdgeMs,
     // Reset by a new incarnation.
     pub(super) ending: Option<Ending>,
@@ -67,7 +67,7 @@ pub(super) struct Linked {
     pub(super) publishes: Publishes,
     pub(super) transients: Transients,
     /// The sessions that wait for the commit of a QoS 2 step or of their earlier receipts, each with the sequence
-    /// number of that batch. Bounded by the sessions' windows and queues.
+    /// number in the receipts lane that it waits for. Bounded by the sessions' windows and queues.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     // Reset when the link is lost.
     resume: Option<Resume>,
@@ -181,7 +181,8 @@ impl Linked {
         cx.ports.push_all(|| ToShard::LinkLost);
     }
 
-    /// Forgets everything of the old incarnation, whose connections are all closed.
+    /// Forgets the bindings and requests of the old incarnation, and starts the new one. All connections must be
+    /// closed.
     pub(super) fn reincarnate(&mut self, cx: &Context, incarnation: Incarnation) {
         self.ending = None;
         self.bindings.clear();
@@ -437,7 +438,7 @@ impl Linked {
         self.deliverer(cx).bundle(all, ahead_ms);
     }
 
-    /// Handles a control frame that concerns apps, terminals or logins, and returns any other.
+    /// Handles a control frame, or returns it if `Hub` must handle it.
     pub(super) fn handle_control(&mut self, cx: &mut Context, frame: LeaderControl) -> Option<LeaderControl> {
         match frame {
             LeaderControl::Unbind { terminal, app, epoch, reason } => {

@@ -50,8 +50,8 @@ impl LoginAsks {
         cx.shared.logins.set_has_sign_outs(true);
     }
 
-    /// Handles the arrival of the keys. The leader sends any login policy before them, so if none has
-    /// arrived, the cluster has no login steps or rules.
+    /// Handles the arrival of the keys. On a new link, the leader sends any login policy before them. So if no policy
+    /// has arrived, the edge applies an empty one.
     pub(super) fn handle_keys(&self, cx: &mut Context) {
         cx.shared.logins.set_has_sign_outs(self.has_sign_outs);
         if !self.has_policy {

@@ -1,4 +1,4 @@
-//! The hub: the state machine between the shards and the leader. It does no I/O and reads no clock.
+//! The hub: the state machine between the shards and the leader. It does no I/O, and its driver passes it the time.
 //!
 //! ```text
 //!  Event, Queues ──► Hub ──► Action          for the driver: the link, bridges, readiness
@@ -90,7 +90,7 @@ use crate::{
 const BATCH_MAX: usize = 256;
 /// Gauges are set, and bridges and connections are reported, this often.
 const REPORT_EVERY_MS: u64 = 1_000;
-/// The minimum interval between log messages about the leader refusing this edge.
+/// The minimum interval between log messages about a refusal of this edge, unless a link was live in between.
 const REFUSAL_LOGGED_EVERY_MS: u64 = 60_000;
 pub(crate) const NO_LINK: &str = "the edge has no link to the leader";
 
@@ -210,8 +210,8 @@ impl Hub {
         sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout()).min(self.cx.delays.next_end_ms())
     }
 
-    /// Returns whether the hub reads the delivery stream. It does not while the edge has no valid lease,
-    /// while a shard's queue is full, or while it closes all connections for a new incarnation. An edge that
+    /// Returns whether the hub reads the delivery stream. It does not while the edge lacks a live link or a valid
+    /// lease, while a shard's queue is full, or while it closes all connections for a new incarnation. An edge that
     /// shuts down keeps reading, because the stream also carries responses to its commands.
     pub(crate) fn may_deliver(&self, now_ms: EdgeMs) -> bool {
         let is_open = self.linked.ending.is_none_or(|ending| ending.is_stopping);
@@ -456,7 +456,7 @@ impl Hub {
                 }
             }
             LeaderControl::RevokedTokens(revocations) => cx.shared.keyring.revoke(revocations),
-            // A leader of version 0.1.0 knows only plain listeners.
+            // This frame names no transports, so assume plain TCP.
             LeaderControl::Peers(addresses) => {
                 cx.shared.set_peers(addresses.into_iter().map(|address| (Kind::Tcp, address)).collect());
             }

@@ -28,11 +28,10 @@ use crate::{
     metrics as names,
 };
 
-/// The maximum number of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded, or dropped if it
-/// has QoS 0.
+/// The maximum number of uncommitted publishes. Beyond it, a PUBLISH that needs the log is refused with Quota
+/// Exceeded, or dropped if it has QoS 0.
 pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
-/// The maximum bytes of uncommitted publishes. Beyond it, a PUBLISH is refused with Quota Exceeded, or
-/// dropped if it has QoS 0.
+/// Like `PUBLISHES_MAX`, in bytes.
 const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
 
 /// While this many bundles or single publishes wait for their commits, shards delay small bundles briefly to
@@ -67,7 +66,7 @@ enum PendingKind {
     Bundle(BundleRequesters),
     /// A QoS 0 message that the leader orders among the pushes and then relays.
     Relay(RequestNo, Box<Untracked>),
-    /// A retained QoS 0 message, which levels below 8 store with a command of its own instead of `Relay`. The
+    /// A retained QoS 0 message that is stored without `Relay`: below level 8, or if `ordered_qos0` is off. The
     /// session gets no response, but its later requests wait in [`Retains`].
     Retain,
     /// Application receipts, with the session's request number if it waits for the response.
@@ -120,7 +119,7 @@ fn respond(
     cx.respond(conn, ToShard::PublishedAll(answers));
 }
 
-/// The connections with uncommitted retained QoS 0 messages, and the requests that they sent afterwards.
+/// The connections with uncommitted `Retain` or `RetainedLeft` commands, and the requests that they sent afterwards.
 ///
 /// QoS 0 has no acknowledgement, so a terminal may subscribe right after it has published a retained message.
 /// It must then receive that message ([MQTT-3.3.1-5]). But session requests use another stream than
@@ -136,7 +135,7 @@ struct Retaining {
 }
 
 impl Retains {
-    /// Holds `message` if its connection has uncommitted retained messages, and otherwise returns it.
+    /// Holds `message` if its connection has an uncommitted `Retain` or `RetainedLeft`, and otherwise returns it.
     pub(super) fn hold(&mut self, conn: ConnId, message: ToHub) -> Option<ToHub> {
         match self.0.get_mut(&conn) {
             Some(retaining) => retaining.held.push(message),
@@ -149,7 +148,8 @@ impl Retains {
         self.0.entry(conn).or_default().uncommitted += 1;
     }
 
-    /// Records that a retained message is committed or refused. After the last one, returns the held requests.
+    /// Records the response to a `Retain` or `RetainedLeft`. After the connection's last one, returns its held
+    /// requests.
     fn end(&mut self, conn: ConnId) -> Vec<ToHub> {
         let Some(retaining) = self.0.get_mut(&conn) else { return Vec::new() };
         retaining.uncommitted -= 1;
@@ -203,7 +203,8 @@ impl Publishes {
         }
     }
 
-    /// Holds back the acknowledgements of the connections that have sent these messages: see [`PublishOutcome::Delay`].
+    /// Holds back the acknowledgements of the connections that have sent command `seq`. In a bundle, the bits of
+    /// `messages` select the senders. See [`PublishOutcome::Delay`].
     pub(super) fn delay(&mut self, cx: &mut Context, seq: u64, messages: u64, ms: u16) {
         let until_ms = cx.now_ms + u64::from(ms);
         match self.pending.get_mut(seq) {
@@ -378,7 +379,8 @@ impl Publisher<'_> {
     }
 
     pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
-        // Hold the requests for pages until this commits, so that the log never has an outdated position.
+        // Hold the requests for pages until this commits. Otherwise the tables could still list retained messages as
+        // unsent after the session has sent them.
         self.state.retains.begin(conn);
         let pending = PendingPublish { conn, kind: PendingKind::RetainedLeft, size: left.size() };
         self.push_anyway(pending, terminal, PublishBody::RetainedLeft(left));

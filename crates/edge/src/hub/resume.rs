@@ -37,8 +37,7 @@ impl Resume {
     }
 
     pub(super) fn send(self, link: &mut EdgeLink, bindings: &Bindings, ends: &Ends, filters: FilterDelta) {
-        // A connection may have been bound so late that its shard did not report it. The default marks it as
-        // not live, so it pulls its pushes.
+        // A shard reports only open connections with a terminal number. The others count as not live.
         let feed = |conn| self.terminals.get(conn).copied().unwrap_or_default();
         let bound = bindings.iter().map(|((app, id), it)| it.report(*app, id.clone(), feed(&it.conn)));
         let overtaken = ends.overtaken().filter(|old| bindings.get(old.app, &old.terminal).is_none());

@@ -29,7 +29,7 @@ use crate::{
 /// The longest time between two turns.
 const WAIT_MAX_MS: u64 = 60_000;
 
-/// A command from the edge's handle to the hub.
+/// A command for the hub from another task.
 #[derive(Debug)]
 pub(crate) enum Order {
     /// See [`Event::Leave`].

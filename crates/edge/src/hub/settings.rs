@@ -1,8 +1,8 @@
 //! Applies the cluster's settings to the edge, and reports the node's own settings to the leader.
 //!
 //! On a new link, the settings arrive before Welcome and take effect with it. They are thus in force before
-//! the keys and login policy arrive, without which the edge admits no terminal. The settings of a deposed
-//! leader never take effect, because the edge rejects its Welcome.
+//! the keys and login policy arrive, without which the edge admits no terminal. If the edge rejects the
+//! Welcome, for example that of a deposed leader, the settings do not take effect.
 
 use std::{mem, sync::Arc};
 

@@ -27,7 +27,7 @@ pub(super) struct Transients {
     fenced: u64,
     /// The number of further frames that the transient stream can queue in this turn.
     pub(super) room: usize,
-    /// The highest push id that has arrived among the deliveries.
+    /// The highest push id that has arrived in `Push`, `Timed`, `Relayed` or a bundle of `DirectPushes`.
     dispatched: PushId,
 }
 

@@ -7,7 +7,7 @@ use fabric_core::token_bucket::{Rate, TokenBucket};
 
 const TERMINAL_PER_S: u64 = 1;
 const TERMINAL_BURST: u64 = 32;
-/// The maximum number of queued requests per app, each of up to about 1 KiB. Further ones are refused.
+/// `admit` refuses an app's requests while it has this many queued. A request takes up to about 1 KiB.
 const QUEUED_PER_APP_MAX: usize = 32 * 1024;
 /// How often the token buckets that have refilled are removed.
 const SWEEP_EVERY_MS: u64 = 1_000;

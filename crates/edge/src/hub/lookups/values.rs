@@ -18,7 +18,7 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(in crate::hub) struct Values {
-    /// The unsent requests. Each connection has at most one, for the push at the front of its queue.
+    /// The unsent requests. A connection has few, because it asks only for the push at the front of its queue.
     queue: Queue<ValuesRequest>,
     /// The batches of unanswered lookups, in the order in which the leader responds.
     under_way: VecDeque<Vec<ValuesRequest>>,
