@@ -34,7 +34,7 @@ pub enum EdgeControl {
     InFlight(Vec<(PushId, TerminalSet)>),
     /// Part of the resume: like [`Self::InFlight`], for the pushes that members hold for their shares.
     SharedInFlight(Vec<SharedInFlight>),
-    /// Ends the resume. The commands of the lanes follow.
+    /// Ends the resume. The edge sends the commands of its lanes once the leader has responded with `Resumed`.
     ResumeDone,
     /// Sent every [`Welcome::heartbeat_ms`].
     Heartbeat {
@@ -99,7 +99,7 @@ pub enum EdgeControl {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credit {
     pub member: TerminalNo,
-    /// The member's Receive Maximum, capped by the edge's limit. `None` if its CONNECT had none.
+    /// The member's Receive Maximum, capped by the edge's limit. `None` if its CONNECT had none, or had 65,535.
     pub receive_maximum: Option<u16>,
     /// Each push with its share. Empty if the edge only reports a low Receive Maximum.
     pub pushes: Vec<(PushId, TerminalNo)>,
@@ -126,7 +126,8 @@ pub struct BindingReport {
     pub after: PushId,
     /// Whether the terminal was live when the previous link was lost. Otherwise it will pull.
     pub live: bool,
-    /// When the credential was issued, in seconds since the Unix epoch; 0 if anonymous. Used to check revocations.
+    /// When the credential was issued, in seconds since the Unix epoch; 0 for an anonymous client or a bridge. Used
+    /// to check revocations.
     pub credential_issued_at: u64,
 }
 
@@ -142,7 +143,7 @@ pub struct FilterDelta {
 /// Which messages an edge wants for a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FilterUse {
-    /// The filter has a subscription of any kind, so QoS 0 messages are relayed to the edge.
+    /// The filter has an unshared subscription, so QoS 0 messages are relayed to the edge.
     Any,
     /// The filter has a best-effort subscription, so topic pushes are also sent to the edge, without status.
     BestEffort,
@@ -153,7 +154,8 @@ pub enum FilterUse {
 pub enum LeaderControl {
     /// Accepts the edge, which may then start its resume.
     Welcome(Welcome),
-    /// This node is not the leader. The link is closed after this frame.
+    /// Sends the edge to another control node, normally because this one is not the leader. The link is closed after
+    /// this frame.
     Redirect {
         /// The leader's link address, if known.
         leader: Option<String>,
@@ -280,7 +282,7 @@ pub struct Stats {
     pub packets_sent: u64,
     pub publishes_received: u64,
     pub publishes_sent: u64,
-    /// The number of QoS 0 messages dropped, either for one subscriber or on their way to the leader.
+    /// The number of QoS 0 messages dropped. One message may count once for each subscriber that misses it.
     pub publishes_dropped: u64,
     pub bytes_received: u64,
     pub bytes_sent: u64,
@@ -352,11 +354,11 @@ pub struct Welcome {
 /// Why the leader ends a binding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnbindReason {
-    /// The terminal connected again (MQTT 5: 0x8E).
+    /// The terminal connected again, changed its user, or lost its temporary number (MQTT 5: 0x8E).
     TakenOver,
     /// An administrator disconnected the terminal, or the leader needs it to reconnect (0x98).
     Kicked,
-    /// The terminal's credential was revoked (0x87).
+    /// The terminal's access has ended, for example because its credential was revoked (0x87).
     Revoked,
     /// The terminal or its app was deleted (0x98).
     Deleted,

@@ -24,9 +24,9 @@ pub enum Deliver {
     Push(PushDelivery),
     /// The response to [`super::SessionRequestBody::Pull`].
     Owed(Owed),
-    /// Withdraws a push where it has not been written yet. The edge reports an outcome for each terminal:
-    /// [`crate::Outcome::NotWritten`], [`crate::Outcome::Delivered`], or [`crate::Outcome::Sent`] if no acknowledgement
-    /// will come. There is no response for a terminal that has left, which the leader settles itself.
+    /// Withdraws a push where it has not been written yet. The edge reports an outcome for each terminal, such as
+    /// [`crate::Outcome::NotWritten`], [`crate::Outcome::Delivered`], or [`crate::Outcome::Sent`] if no
+    /// acknowledgement will come. There is no response for a terminal that has left, which the leader settles itself.
     Withdraw {
         /// The push to withdraw.
         push: PushId,
@@ -78,7 +78,7 @@ pub enum Deliver {
     /// An update of [`super::LeaderControl::Logins`], sent here so that no later push overtakes it. Needs
     /// [`crate::Level::V0_3`].
     Logins(Box<(Logins, OptionsByStep)>, Vec<(AppId, String)>),
-    /// Like [`Self::Shared`], with an assignment number. If the edge does not write the push, it reports
+    /// Like [`Self::Shared`], with an assignment number. If the edge gives the push back, it reports
     /// [`crate::Outcome::Returned`] with that number, even on a later link. Needs [`crate::Level::V0_3`].
     Assigned(SharedDelivery, Assignment),
     /// Like [`Self::WithdrawShared`], for a push that came in [`Self::Assigned`]. Needs [`crate::Level::V0_3`].
@@ -189,7 +189,7 @@ pub struct DirectPush {
     pub marked: bool,
     /// Whether best-effort subscriptions receive the push too.
     pub best_effort: bool,
-    /// The time from which the push must not be handed out.
+    /// When the push expires.
     pub expires_at_ms: LeaderMs,
     pub urgent: bool,
 }
@@ -225,7 +225,7 @@ pub struct SharedDelivery {
 }
 
 impl SharedDelivery {
-    /// Creates a delivery for the first member to get the push, without the message.
+    /// Creates a delivery without DUP and without the message.
     #[inline]
     pub fn new(head: PushHead<LeaderMs>, share: TerminalNo, member: TerminalNo, granted: Qos) -> Self {
         Self {
@@ -250,7 +250,7 @@ pub struct AssignedPush {
     pub to: SharedInFlight,
     /// The QoS granted to the member's subscription.
     pub granted: Qos,
-    /// The time from which the push must not be handed out.
+    /// When the push expires.
     pub expires_at_ms: LeaderMs,
     /// Whether the push may have been written to a member before, so that DUP must be set.
     pub dup: bool,
@@ -287,10 +287,10 @@ pub struct PushDelivery {
     pub targets_marked: TerminalSet,
     /// Whether to also deliver the push to the edge's matching best-effort subscriptions, once and without status.
     pub best_effort: bool,
-    /// The time from which the push must not be handed out. It is a point in time, not a duration, because a frame may
-    /// wait in a socket for as long as a process is paused.
+    /// When the push expires. It is a point in time, not a duration, because a frame may wait in a socket for as long
+    /// as a process is paused.
     pub expires_at_ms: LeaderMs,
-    /// The message. It may be left out if this edge has received it before, or if its payload exceeds
+    /// The message. It may be left out, for example if this edge has received it before, or if its payload exceeds
     /// `INLINE_PAYLOAD_LEN_MAX`. The edge fetches a message that it lacks.
     pub message: Option<Message>,
     pub urgent: bool,

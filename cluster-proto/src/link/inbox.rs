@@ -90,11 +90,11 @@ pub enum InboxReply {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InboxRefusal {
-    /// The secret or credential is not valid for this call.
+    /// The secret or credential is not valid for this call, or the client certificate is revoked.
     Unauthorized,
     /// The terminal's app does not list the origin.
     Origin,
-    /// The terminal's app does not use wakes, so a credential gets no inbox secret. Also returned if the
+    /// The terminal's app does not use wakes, so the terminal gets no inbox secret. Also returned if the
     /// cluster's level is too low for the address's push service.
     NotEnabled,
     /// The terminal or its app has exceeded its rate.
@@ -114,7 +114,8 @@ pub enum InboxRefusal {
 pub struct InboxPage {
     /// The urgent pushes, and then the others, each in dispatch order.
     pub pushes: Vec<InboxPush>,
-    /// The recalled pushes among the `shown` list of the request.
+    /// The pushes in the request's `shown` list that the device must remove: those that are recalled or dismissed, or
+    /// that a dismissed push with the same collapse key follows.
     pub recalled: Vec<PushId>,
     /// If set, more pushes may be owed, even if this page is empty.
     pub next: Option<After>,
