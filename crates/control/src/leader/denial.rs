@@ -1,5 +1,5 @@
-//! Chooses the reason for refusing a credential that has become invalid: it was revoked, or its terminal or app was
-//! deleted.
+//! Chooses the reason to give a client that is refused, for example because its credential was revoked, or its terminal
+//! or app was deleted.
 
 use cluster_proto::{AppId, TerminalId, TerminalNo, link::RefuseReason};
 use tables::{Standing, Tables};
@@ -9,7 +9,7 @@ pub(super) struct ProvenCredential<'a> {
     pub(super) terminal: &'a TerminalId,
     /// The terminal number in the credential, if this cluster issued it.
     pub(super) no: Option<TerminalNo>,
-    /// The issue time, in seconds since the Unix epoch; 0 for an anonymous client.
+    /// The issue time, in seconds since the Unix epoch; 0 for an anonymous client or a bridge.
     pub(super) issued_at: u64,
 }
 

@@ -44,7 +44,7 @@ pub(super) struct Dispatch {
     last: PushId,
     /// Whether dispatch is stopped, because the next push is withheld or `awaits_record` is set.
     waits: bool,
-    /// The next push is for a terminal that is not recorded as connected yet.
+    /// Whether dispatch waits until a terminal that may be live is added to the connected set.
     awaits_record: bool,
     /// Every hint up to this push has arrived or is lost. A rescan (dispatch from the tables) stops here. QoS
     /// 0 messages exist only as hints, so rescanning later pushes could overtake them.
@@ -58,7 +58,7 @@ pub(super) struct Dispatch {
     /// New terminals join the second set, so that the first can be discarded even under steady load.
     bound_early: [(PushId, TerminalSet); 2],
     /// The items that wait for dispatch, each with the push that it must follow, sorted by that push. Bounded by the
-    /// commands and requests that edges may have outstanding.
+    /// commands and requests that edges may have outstanding, and the pushes that are accepted while dispatch waits.
     following: VecDeque<(PushId, Following)>,
     pub(super) precedence: Precedence,
     pub(super) quiet: QuietGate,
@@ -123,7 +123,7 @@ impl Dispatch {
         self.unsent.remove(&node).unwrap_or_default()
     }
 
-    /// Returns whether a hint may name a terminal for which the push is not pending any more.
+    /// Returns whether a hint may name a terminal that has opted out, or for which the push is not pending any more.
     fn is_outdated(&mut self, push: PushId, pending: &TerminalSet) -> bool {
         let [older, newer] = &mut self.bound_early;
         if older.0 < push {
@@ -378,9 +378,9 @@ impl Dispatcher<'_> {
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
     }
 
-    /// Returns the message if it must be sent along with its push, rather than fetched by the edge. That
-    /// applies to small messages, and to those without an audience, which are not stored. It also applies if
-    /// the edge has best-effort subscribers, which have no queue to keep the order during a fetch.
+    /// Returns the message if it must be sent along with its push, rather than fetched by the edge. That applies to
+    /// small messages, and to those without a pending terminal, which may not be stored. It also applies if the edge
+    /// has best-effort subscribers, which have no queue to keep the order during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
         let has_best_effort =

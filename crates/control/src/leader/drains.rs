@@ -33,7 +33,7 @@ pub(super) struct Drains {
     pace: Pace,
     /// The edges that accepted terminals at the last tick.
     accepting_edges: BTreeMap<NodeId, Load>,
-    /// The unused rate allowance of each drained edge and of the rebalance (`None`), in thousandths of a terminal.
+    /// The rate allowance of each drained edge and of the rebalance (`None`), in thousandths of a terminal.
     credits: BTreeMap<Option<NodeId>, u64>,
     rebalance: Option<Rebalance>,
 }
@@ -132,8 +132,8 @@ impl Drains {
         }
     }
 
-    /// Returns whether only drained edges are left, in which case they keep serving terminals. An unlinked edge counts
-    /// as present until it is declared dead, or every leader change would reopen the drained ones.
+    /// Returns whether every edge is drained or shutting down, in which case the drained ones keep serving terminals.
+    /// An unlinked edge counts until it is declared dead. Otherwise every leader change would reopen the drained edges.
     fn is_suspended(&self, edges: &Edges) -> bool {
         !edges.iter().any(|(node, edge)| edge.stays() && !self.orders.drains.contains_key(&node))
     }

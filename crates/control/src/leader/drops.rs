@@ -8,7 +8,7 @@ use cluster_proto::{DropReason, NodeId, Outcome, link::Receipt};
 
 use super::{context::Context, output::Waiting, roster::Roster, withheld::Withheld};
 
-/// The outcome of a QoS 0 push for a terminal without a connection.
+/// The outcome of a QoS 0 push for a terminal that has no connection, or is in its quiet hours.
 pub(super) const OFFLINE: Outcome = Outcome::Dropped(DropReason::Offline);
 
 pub(super) fn propose(cx: &mut Context, withheld: &mut Withheld, drops: Vec<Receipt>) {

@@ -1,4 +1,4 @@
-//! Builds the commands of the periodic tasks that expire and purge items in the tables.
+//! Builds the commands of the periodic tasks that process due items in the tables, such as expiries and purges.
 
 use cluster_proto::{
     Feature, PushId,
@@ -21,11 +21,11 @@ pub(super) struct Slack {
     pub(super) bytes: u64,
 }
 
-/// A stream that exceeds its limits by no more than this counts as having no backlog. Without this slack, each row
-/// might be removed by a command of its own.
+/// A receipt or event stream that exceeds its limits by no more than this counts as having no backlog. Without this
+/// slack, each row might be removed by a command of its own.
 pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
 
-/// The longest that an edge with a working link takes to send a receipt.
+/// The longest that an edge with a working link is assumed to take to send a receipt.
 pub(super) const RECEIPTS_LAG_MS: u64 = 500;
 /// How long a fallback deadline waits for receipts while an edge is not live or has just resumed. The wait is limited
 /// so that one edge with an unstable link cannot stop all fallbacks.

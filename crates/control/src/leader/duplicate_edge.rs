@@ -28,7 +28,7 @@ pub(super) struct Process {
     pub(super) link: LinkId,
     pub(super) caller: Caller,
     pub(super) hello: Hello,
-    /// The program version, which the edge sends right after `Hello`.
+    /// The program version, if the edge has sent it while waiting as a duplicate.
     pub(super) version: Option<String>,
 }
 
@@ -80,7 +80,7 @@ impl DuplicateEdge {
         let reason = format!(
             "node {node} runs already, at {first}: stop that process, or give this process its own node.id and certificate"
         );
-        // An older incarnation has been replaced, and must disconnect its terminals.
+        // If the second process has the older incarnation, it has been replaced and must disconnect its terminals.
         let incarnation_over = hello.incarnation < incarnation;
         cx.out.control(link, LeaderControl::Refused { reason, incarnation_over });
         cx.out.close(link);

@@ -39,7 +39,7 @@ impl Leader {
         self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
     }
 
-    /// Closes a link, and ignores any further frames from it.
+    /// Closes a link, and handles its end now instead of at `Event::LinkClosed`.
     pub(super) fn close(&mut self, link: LinkId) {
         self.cx.out.close(link);
         self.link_closed(link);

@@ -56,7 +56,8 @@ pub(super) struct Edge {
     pub(super) addresses: NodeAddresses,
     /// The listeners that the edge has announced. Older edges announce none.
     listeners: Option<Vec<(ListenerKind, String)>>,
-    /// Whether the edge serves each listener, from [`EdgeControl::Served`] on the present link. Empty if it serves all.
+    /// Whether the edge serves each listener, from [`EdgeControl::Served`] on the present link. If this is empty, it
+    /// serves all.
     served: Vec<(ListenerKind, bool)>,
     /// The edge's report about its public (ACME) certificate, from the present link.
     pub(super) public_tls: PublicTlsReport,
@@ -70,7 +71,7 @@ pub(super) struct Edge {
     pub(super) intake: Intake,
     /// The monotonic time at which the edge is declared dead, if it has no link.
     pub(super) lost_at_ms: u64,
-    /// The monotonic time of the edge's last control frame.
+    /// The monotonic time from which the edge's silence is measured: normally that of its last control frame.
     heard_ms: u64,
     /// The monotonic time until which the edge counts as just resumed: one lease after its last resume.
     just_resumed_until_ms: u64,
@@ -80,7 +81,7 @@ pub(super) struct Edge {
     /// The last link on which the edge has sent `Lookup::Recalls`, which shows that it wants the pushes' metadata.
     watching: Option<LinkId>,
     phase: Phase,
-    /// Whether the edge has reported its terminals to this leader, or has started a new incarnation under it.
+    /// Whether this leader has restored a resume of the edge, or has accepted a new incarnation of it.
     pub(super) has_reported: bool,
     /// The leader has declared this incarnation dead, and that is being committed.
     pub(super) is_ending: bool,
@@ -261,7 +262,7 @@ pub(super) struct Edges {
     pub(super) losses: Losses,
     /// Whether this leader has lost contact with a quorum, in which case edges cannot link to it.
     has_lost_quorum: bool,
-    /// The monotonic time until which no other leader can be elected. See [`super::Leader::set_lease`].
+    /// The end of this leader's Raft lease, in monotonic time. See [`super::Leader::set_lease`].
     lease_until_ms: u64,
     /// Since when this leader has had a majority, so that edges could link, in monotonic time.
     reachable_since_ms: u64,
@@ -340,7 +341,8 @@ impl Edges {
         self.edges.values().all(|edge| edge.has_reported)
     }
 
-    /// Returns whether every push that may have been written is either in flight under this leader or logged.
+    /// Returns whether every edge has reported and all loss commands are applied. From level 9, every push that may
+    /// have been written is then either in flight under this leader or logged.
     pub(super) fn are_writes_known(&self) -> bool {
         self.all_have_reported() && self.losses.are_applied()
     }

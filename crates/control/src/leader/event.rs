@@ -98,8 +98,8 @@ pub enum Event {
     /// Cluster-wide state changed, such as the level, the settings or the delivery pause.
     AgreementChanged,
     Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
-    /// Hints about credentials, keys or attributes were lost. The leader closes all links, so edges catch up when they
-    /// resume.
+    /// Hints about credentials, keys, attributes, deletions or ended sessions were lost. The leader closes all links,
+    /// so edges catch up when they resume.
     CredentialsUnknown,
     /// Hints of registrations that ended no session were lost.
     RegistrationsUnknown,
@@ -165,7 +165,7 @@ pub enum Question {
     /// Returns one page, of at most this size, of an app's clients that are connected but not registered.
     Unregistered(AppId, UnregisteredFrom, usize, oneshot::Sender<Option<UnregisteredPart>>),
     Load(oneshot::Sender<Load>),
-    /// Returns the edges that have not been declared dead.
+    /// Returns the edges whose end has not been committed.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
     /// Returns each bridge's assigned edge, and the state that the edge has reported.
     Bridges(oneshot::Sender<Vec<BridgePlace>>),

@@ -1,9 +1,8 @@
 //! Determines which terminals have a push in flight, and withdraws a cancelled or expired push from them.
 //!
-//! A recall or expiry settles the push immediately for all terminals that do not have it in flight. For the
-//! others, the leader sends Withdraw to their edges, which report whether they had already written the push
-//! to the socket. If the terminal has left its edge by then, the tables know whether the push may have been
-//! written.
+//! A recall or expiry settles the push immediately for all terminals that do not have it in flight. For the others, the
+//! leader sends Withdraw to their edges, which report whether they had already written the push to the socket. If the
+//! terminal has left its edge by then, the push counts as sent if it may have been written.
 
 use cluster_proto::{
     AppId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
@@ -32,8 +31,8 @@ impl<'a> InFlightPushes<'a> {
         Self { roster, handed, shares }
     }
 
-    /// Returns whether it is known which terminals may have each push: every edge is live, and the pushes that lost
-    /// connections may have written are logged.
+    /// Returns whether it is known which terminals may have each push: every edge is live, and all loss commands are
+    /// applied.
     pub(super) fn is_known(&self) -> bool {
         self.roster.edges.all_live() && self.roster.edges.losses.are_applied()
     }
@@ -90,7 +89,8 @@ impl<'a> InFlightPushes<'a> {
         }
     }
 
-    /// Sends `Withdraw` for the connected terminals in `pending`, and settles the others as sent or not written.
+    /// Withdraws `push` from the edges that may hold it for the targets in `pending`, and settles the other targets as
+    /// sent or not written.
     pub(super) fn ask_about(&self, cx: &mut Context, push: PushId, pending: &TerminalSet) {
         let by_edge = self.roster.split(pending);
         let unbound = by_edge.values().fold(pending.clone(), |rest, part| rest - part);

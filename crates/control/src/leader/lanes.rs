@@ -265,8 +265,8 @@ impl Lanes {
         }
     }
 
-    /// Charges a publish to its app's rate, and returns `Quota` if the app exceeds that rate or `is_refusing` is set. A
-    /// command that only frees space or state is never refused.
+    /// Returns `Quota` if a publish must be refused, because `is_refusing` is set or its app exceeds a rate. Checking a
+    /// rate also charges the publish to it. A command that only frees space or state is never refused.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
             PublishBody::Push { message, .. }
@@ -339,9 +339,9 @@ fn is_stored(message: &Message) -> bool {
     message.retain && !message.payload.is_empty()
 }
 
-/// Returns whether a message is from a connection that was taken over before its edge confirmed closing it.
-/// Such a message is refused, because it would be logged after the new connection's messages. The terminal
-/// has had no acknowledgement for it.
+/// Returns whether a message may be from a connection that was taken over before its edge confirmed closing it. Such a
+/// message is refused, because it would be logged after the new connection's messages. The terminal has had no
+/// acknowledgement for it.
 fn is_superseded(
     cx: &Context,
     roster: &Roster,

@@ -71,8 +71,8 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            // Always send the count of voided users with the first login configuration. That configuration may overtake
-            // the credential keys, which use another stream, and the edge then waits for the count.
+            // Always send `UsersVoided` with the first login configuration. That configuration may overtake the
+            // credential keys, which use another stream, and the edge then waits for this count.
             let may_lack_count = has_changed && before.counts == LoginCounts::default();
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));

@@ -15,9 +15,8 @@
 //! edge. The parts are state machines that own their state and do not know the leader. Each borrows the [`Context`] and
 //! the other parts that it needs, as arguments or through a struct of references such as [`Binder`].
 //!
-//! Pushes are dispatched in id order, and [`Dispatch::last`] is the id of the latest. A terminal switches
-//! from pulling its backlog to live delivery only when it has been sent every push for it up to that id, so
-//! no push is missed in between.
+//! Pushes are dispatched in id order, and [`Dispatch::last`] is the id of the latest. A terminal switches from pulling
+//! its backlog to live delivery only when its pulls have reached that id, so no push is missed in between.
 
 mod admission;
 mod backlog;
@@ -131,8 +130,8 @@ use self::{
     withheld::Withheld,
 };
 
-/// While this many commands that open, change or detach a session are being committed, further session requests wait.
-/// The log is a single queue, so otherwise a storm of connects would delay every other command.
+/// While this many commands that open, change or detach a session are being committed, further such requests wait. The
+/// log is a single queue, so otherwise a storm of connects would delay every other command.
 const SESSION_WRITES_MAX: usize = 384;
 
 #[derive(Debug)]
@@ -338,8 +337,8 @@ impl Leader {
         outages::record_end(&mut self.cx, &mut self.roster.edges);
     }
 
-    /// Sets the monotonic time until which the quorum elects no other leader. After that time, every Bind needs a
-    /// commit.
+    /// Sets the end of this leader's Raft lease, in monotonic time. After that time another leader may exist, so every
+    /// Bind needs a commit.
     pub fn set_lease(&mut self, until_ms: u64) {
         self.roster.edges.set_lease(until_ms);
     }

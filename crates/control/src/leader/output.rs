@@ -58,7 +58,7 @@ pub(super) enum Waiting {
     Connections,
     Connected(Box<ConnectedChange>),
     Loss(LossNo),
-    /// A step of a periodic task, which has one step in progress at a time.
+    /// A step of a periodic task.
     PeriodicTask(PeriodicTask),
     /// A step of a periodic task whose next step follows as soon as this command is applied: the last command for one
     /// page of a search, or the release of one push whose audience is costly to resolve.
@@ -147,7 +147,7 @@ pub(super) struct Output {
     actions: Vec<Action>,
     token_counter: u64,
     waiting: Unanswered<Waiting>,
-    /// The retried commands that have failed since the last tick. Bounded by the proposals that were in the log.
+    /// The retried commands that have failed since the last tick. Bounded by the proposals that were in progress.
     failed: Vec<(Command, Waiting)>,
     /// The number of proposals in progress for which `Waiting::is_session_write` is true.
     session_writes: usize,
@@ -195,8 +195,8 @@ impl Output {
         self.push(Action::ProposeResolved(token, push, Box::new(body)));
     }
 
-    /// Proposes a command, and retries it at every tick until it is applied. Use this after an unknown
-    /// outcome too: only a successful retry shows that the first attempt can no longer change anything.
+    /// Proposes a command, and after each failure proposes it again at the next tick. Use this after an unknown outcome
+    /// too: only a successful retry shows that the first attempt can no longer change anything.
     pub(super) fn propose_until_applied(&mut self, command: Command, waiting: Waiting) {
         self.propose(command.clone(), Waiting::Retried(Box::new((command, waiting))));
     }

@@ -1,7 +1,8 @@
 //! Chooses the batch size for each step of a periodic task.
 //!
-//! Steps share the log with pushes, and a task has one step in progress at a time. A small step delays pushes little,
-//! but a large one is needed to keep up, because thousands of pushes may be accepted while one step is committed.
+//! Steps share the log with pushes, and a task normally has one step in progress at a time. A small step delays pushes
+//! little, but a large one is needed to keep up, because thousands of pushes may be accepted while one step is
+//! committed.
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {

@@ -14,7 +14,7 @@ use tables::effect::{AcceptedPush, DIRECT_TARGETS_MAX};
 use super::{Dispatcher, before};
 use crate::leader::{event::LinkId, quiet_profiles::AppHours, timings::Dispatching};
 
-/// A push to one terminal that has been dispatched, and waits to be sent in a bundle.
+/// One target of a dispatched push, waiting to be sent in a bundle.
 struct Unsent {
     link: LinkId,
     head: DirectPush,
