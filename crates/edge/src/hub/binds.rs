@@ -284,7 +284,7 @@ impl Binder<'_> {
         if bind.is_over {
             self.release_unused_binding(bind, &bound);
         } else if Some(bound.epoch) <= bind.ended_upto {
-            // The terminal was kicked or has connected elsewhere. Send Unbind all the same, because the
+            // The leader has already ordered this binding to end. Send Unbind all the same, because the
             // session may still be attached to this connection.
             self.release_unused_binding(bind, &bound);
             self.refuse(conn, RefuseReason::Stale);
@@ -303,7 +303,7 @@ impl Binder<'_> {
         let (address, protocol_level) = peer_and_version;
         let arrival = Arrival { address, protocol_level, session_present: bound.session_present };
         self.events.connected(self.link, conn, (app, &terminal), bound.epoch, arrival);
-        // If an older connection is still bound here, the leader has given up waiting for it to close.
+        // If an older connection is still bound here, the leader has not waited for it to close.
         if let Some(old) = self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound) {
             self.close(old.conn, UnbindReason::TakenOver);
         }
@@ -445,9 +445,9 @@ impl Binder<'_> {
             self.ends.note_overtaken(binding.report(app, terminal.clone(), FeedReport::default()));
         }
         let asked = self.binds.unbinding.remove(&conn);
-        // Unbound lets the leader bind the terminal's next connection. Unbound is sent at once if no Unbind
-        // follows, or if the leader's order closed this connection and the will is to be published. Otherwise the
-        // leader must first apply the Unbind, which may discard the will.
+        // Unbound lets the leader bind the terminal's next connection. So it waits for the response to the Unbind,
+        // which may discard the will. That wait is not needed if there is no Unbind, or if the leader's order closed
+        // this connection and the will is to be published.
         let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
         let close_frames = CloseFrames {

@@ -1,5 +1,5 @@
-//! Passes the receipts of shares to the outbox. Once per turn, also sends the leader a [`Credit`] for the
-//! acknowledged pushes, so that it can give the members more before the receipts are committed.
+//! Passes the receipts of shares to the outbox. Once per turn, also sends the leader a [`Credit`] for the pushes
+//! with a final outcome, so that it can give the members more before the receipts are committed.
 
 use cluster_proto::{Feature, link::Credit};
 

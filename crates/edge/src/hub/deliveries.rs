@@ -150,9 +150,9 @@ impl Deliverer<'_> {
         self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Rewind(part)));
     }
 
-    /// Passes a withdrawal to the shards of `targets`. A terminal that has disconnected gets no receipt,
-    /// because the edge no longer knows whether the push was written. The leader settles the push when it
-    /// learns that the connection has ended.
+    /// Passes a withdrawal to the shards of `targets`. The edge sends no receipt for a terminal that has disconnected,
+    /// because it no longer knows whether the push was written. The leader settles the push when it learns that the
+    /// connection has ended.
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         let link = self.link.no();
         self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Withdraw(push, part)));

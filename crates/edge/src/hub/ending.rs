@@ -10,7 +10,7 @@ const NEXT_LEADER_WAIT_MS: u64 = 5_000;
 /// declares the edge dead only after the lease has ended.
 const ANNOUNCEMENT_WAIT_MS: u64 = 500;
 
-/// The hub's state while the shards close the connections of all terminals.
+/// The hub's state from its order to close all connections until the edge exits or starts a new incarnation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
     /// The number of shards that have not finished.

@@ -30,7 +30,7 @@ pub(crate) enum Event {
     PublicTls(PublicTlsReport),
     /// Redirect the terminals within this many milliseconds, and then request [`Action::Left`].
     Leave(u64),
-    /// Close all connections, wait for the commit of their receipts, and then request [`Action::Exit`].
+    /// Close all connections, and request [`Action::Exit`] once all commands are committed or no leader is found.
     Drain,
     /// A timeout has passed, a queue has input, or a shard has room again.
     Wake,
@@ -87,7 +87,7 @@ pub enum Action {
     StopBridges,
     /// Call [`super::Hub::report_bridges`] with the current counters and states of the bridges.
     ReportBridges,
-    /// The edge has redirected its terminals, and may close the remaining connections at once.
+    /// The gradual redirection of terminals is over, and the edge may close the remaining connections at once.
     Left,
     /// The edge has drained, and its threads may end.
     Exit,

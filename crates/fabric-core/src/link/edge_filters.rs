@@ -36,8 +36,8 @@ pub struct EdgeFilters {
 /// Numbers the reports. An edge that is forgotten and reports again gets a new number.
 type ReportNo = u32;
 
-/// A hash that is stored in place of a filter's text, which would take most of the memory. The hash has a secret key,
-/// so clients cannot make filters collide.
+/// A filter's hash. A filter without wildcards is stored only as this, because the texts would take most of the memory.
+/// The hash has a secret key, so clients cannot make filters collide.
 type FilterHash = NonZeroU64;
 
 /// The filters that one edge has reported since [`EdgeFilters::forget`] was last called for it.

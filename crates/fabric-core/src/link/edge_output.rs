@@ -55,7 +55,7 @@ pub enum EdgeOutput {
     },
     /// The leader responded to a session request.
     SessionAnswered {
-        /// The number that `request` returned.
+        /// The number that `request` returned, or 0 for `Registered`, which the leader sends unasked.
         request: u64,
         /// The response.
         answer: SessionAnswer,

@@ -9,7 +9,8 @@ use cluster_proto::{PushId, TerminalNo, TerminalSet};
 
 use super::push_map::PushMap;
 
-/// The terminals to which each push is in flight. Bounded by the pushes pending for terminals that were connected.
+/// The terminals and shares to which each push is in flight. Bounded by the pushes pending for terminals that were
+/// connected, and for their shares.
 #[derive(Debug, Default)]
 pub struct InFlightDeliveries {
     pushes: PushMap<TerminalSet>,

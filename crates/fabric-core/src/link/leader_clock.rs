@@ -8,13 +8,12 @@ use cluster_proto::{EdgeMs, LeaderMs, PushHead};
 /// is wrong for at most that long.
 const SAMPLES_MAX: usize = 8;
 
-/// An estimate of the leader's clock that is not behind the real one, unless that was just set forward. So no push is
-/// delivered after its expiry (I3), even if the process was paused while the frame waited in its socket.
+/// An estimate of the leader's clock that is not behind the real one, unless that was just set forward. So a push does
+/// not expire late (I3), even if the process was paused while the push waited in the link's socket.
 ///
-/// The leader reads its clock after the edge has sent its request. The reported time is therefore an upper
-/// bound on what the leader's clock showed when the request was sent. The estimate uses the tightest of the
-/// recent bounds. A delayed request only gives a looser bound, and a delayed response does not affect the
-/// bound.
+/// The leader reads its clock when it responds to a request (`Hello` or a heartbeat). The reported time is therefore an
+/// upper bound on what the leader's clock showed when the request was sent. The estimate uses the tightest of the
+/// recent bounds. A delayed request only gives a looser bound, and a delayed response does not affect the bound.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderClock {
     /// Upper bounds on how far the leader's clock is ahead of the edge's, oldest first.

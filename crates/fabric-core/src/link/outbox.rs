@@ -24,12 +24,12 @@ const GATHER_MS_MAX: u64 = 250;
 /// The least time to collect receipts, unless the last commit is known to have been fast enough for less. The leader
 /// may delay a small batch on purpose (`Receipts::may_wait`), so a commit's duration is known only within a range.
 const GATHER_MS_LIGHT: u64 = 30;
-/// A batch with this many receipts of shares is sent at once. Until the commit, their pushes count against
+/// A batch with this many receipts of shares is due at once. Until the commit, their pushes count against
 /// the limits on the shares' backlogs.
 const SHARE_RECEIPTS_MAX: usize = 512;
 /// The approximate size in bytes at which the open batch is closed: an eighth of the largest frame.
 const BATCH_LEN_MAX: usize = 1024 * 1024;
-/// The most bytes that one (push, outcome) pair adds to a batch.
+/// The most bytes that one (push, outcome) pair adds to a batch, not counting its terminals.
 const ITEM_LEN: usize = 32;
 const TERMINAL_LEN: usize = 10;
 const STEP_LEN: usize = 40;
@@ -40,8 +40,8 @@ type Terminals = SmallVec<TerminalNo, 4>;
 /// The uncommitted receipts (I9), as a set of terminals per push and outcome, and the steps of QoS 2 exchanges in
 /// order. A step is never committed before a receipt that was added earlier.
 ///
-/// The outbox has no limit of its own. Each receipt or step belongs to a delivery that the leader handed out, and the
-/// terminals' windows bound those. Without a leader, no new deliveries arrive.
+/// The outbox has no limit of its own. Each receipt or step belongs to a delivery that the leader handed out, and
+/// without a leader no new deliveries arrive.
 #[derive(Clone, Debug)]
 pub struct Outbox {
     /// The receipts of the open batch, which is still being collected: for each push, its outcomes in ascending order.
@@ -120,7 +120,7 @@ impl Outbox {
         let seq = self.closed.last_seq() + 1;
         self.open_steps.push(step);
         self.open_len += STEP_LEN;
-        // The exchange cannot continue until the step is committed.
+        // An exchange usually waits for the commit of its step.
         self.hurry();
         seq
     }

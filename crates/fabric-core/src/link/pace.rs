@@ -1,8 +1,8 @@
 //! Paces a drain or rebalance: how many terminals may be disconnected, and to which edges they are redirected.
 //!
 //! A terminal is *between edges* from its disconnect until another edge binds it. The number of such
-//! terminals is limited to what the other edges bound in the last second. So a terminal waits about a second
-//! however slow those edges are, and the pace grows while they keep up.
+//! terminals is limited to what the other edges bound in the last second, or to `FIRST` if that is more. So a terminal
+//! waits about a second even if those edges are slow, and the pace grows while they keep up.
 //!
 //! Most terminals pause before they reconnect, which must not be mistaken for slow edges. The pause is
 //! measured on the first terminals that leave, and is added to the one second.

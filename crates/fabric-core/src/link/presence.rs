@@ -1,7 +1,7 @@
 //! The leader's record of which terminal is connected to which edge. A new leader rebuilds it from the edges' resumes.
 //!
 //! Terminals with a number are stored in the pages of a dense array, so a binding takes 40 bytes, and a lookup only
-//! has to find the page and index it. Clients without a number (anonymous, with nothing replicated) are looked up
+//! has to find the page and index it. Clients without a number (unregistered, with no replicated session) are looked up
 //! by client id; the code calls them *named*.
 //!
 //! Each binding belongs to a *generation* of its edge. Declaring a generation *void* ends all its bindings

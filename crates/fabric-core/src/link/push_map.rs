@@ -1,4 +1,4 @@
-//! [`PushMap`], an ordered map for the pushes that are in flight.
+//! [`PushMap`], an ordered map for mostly consecutive push ids.
 
 use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 

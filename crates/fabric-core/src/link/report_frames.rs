@@ -48,7 +48,7 @@ fn chunks<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = Vec<T>>
     })
 }
 
-/// Splits sets of terminals into parts that fit a frame.
+/// Groups the sets into frames of about `RESUME_SETS_LEN_MAX` bytes. A set is never split.
 pub fn chunks_of_sets(sets: BTreeMap<PushId, TerminalSet>) -> Vec<Vec<(PushId, TerminalSet)>> {
     let mut frames = vec![Vec::new()];
     let mut len = 0;

@@ -78,7 +78,7 @@ struct Share {
 struct HeldPush {
     member: TerminalNo,
     granted: Qos,
-    /// Whether the start of the push's QoS 2 exchange is committed.
+    /// Whether the start of the push's QoS 2 exchange is known to be committed or proposed.
     begun: bool,
     /// Whether a member may have received the push before.
     dup: bool,
@@ -94,7 +94,7 @@ enum Place {
     Taken,
     /// Like `Taken`, and the member was asked to return the push.
     Reclaimed,
-    /// The member has acknowledged the push, and the receipt is not committed yet.
+    /// The member's edge has sent a credit for the push, and the receipt is not committed yet.
     Freed,
 }
 
@@ -169,7 +169,7 @@ impl ShareTurns {
         self.members.contains_key(&no)
     }
 
-    /// Returns all members that are connected or hold a push.
+    /// Returns all members that are connected or hold a push, and the shares that are recorded as holders.
     pub fn members(&self) -> impl Iterator<Item = TerminalNo> + '_ {
         self.members.keys().copied()
     }
@@ -182,7 +182,7 @@ impl ShareTurns {
         }
     }
 
-    /// Adds a connected member to `share`, and returns whether no other member was connected. In that case,
+    /// Adds a connected member to `share`, and returns whether the share had none before. In that case,
     /// the caller must call `claim` for the QoS 2 deliveries that disconnected members have begun.
     pub fn join(&mut self, share: TerminalNo, member: TerminalNo, granted: Qos) -> bool {
         let is_first = !self.is_online(share);
@@ -449,13 +449,12 @@ impl ShareTurns {
         outcome != Outcome::returned(self.assignment(share, push))
     }
 
-    /// Returns whether `push` waits to be given out again, and no member has been sent it.
+    /// Returns whether `push` waits to be given out again, and has not been written to any member.
     pub fn is_unwritten(&self, share: TerminalNo, push: PushId) -> bool {
         self.shares.get(&share).is_some_and(|s| s.returned.get(&push) == Some(&false))
     }
 
-    /// Records that `member` already has `push`, because its edge reported that in a resume or its session resumes the
-    /// delivery. Returns `false` if another member was given the push meanwhile and holds it.
+    /// Records `member` as the holder of a push that was given out earlier. Returns `false` if it has another holder.
     pub fn claim(&mut self, share: TerminalNo, push: PushId, member: TerminalNo, begun: bool) -> bool {
         let s = self.share_mut(share);
         if let Some(held) = s.held.get_mut(&push) {
@@ -472,7 +471,7 @@ impl ShareTurns {
         true
     }
 
-    /// Records that `member`'s QoS 2 exchange for `push` is committed, so that the push stays with that member.
+    /// Records that the start of `member`'s QoS 2 exchange for `push` is committed, so the push stays with that member.
     pub fn begun(&mut self, share: TerminalNo, push: PushId, member: TerminalNo) {
         let held = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push));
         if let Some(held) = held.filter(|held| held.member == member) {

@@ -155,7 +155,6 @@ fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
     link.handle_connected(EdgeMs(0), Level::NEWEST);
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
     assert_eq!(link.leader_clock().edge_ms(LEADER_MS + 700), EdgeMs(700));
-    // The process pauses for two seconds, and then reads a heartbeat response that arrived meanwhile.
     link.handle_timeout(EdgeMs(500));
     answer_heartbeats(&mut link, EdgeMs(500));
     link.handle_timeout(EdgeMs(1_000));
@@ -168,6 +167,7 @@ fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
         now_ms: LEADER_MS + 1_010,
         cluster: Default::default(),
     };
+    // The process pauses for two seconds, and then reads a heartbeat response that arrived meanwhile.
     link.handle_control(EdgeMs(3_000), answer);
     assert_eq!(
         link.leader_clock().edge_ms(LEADER_MS + 2_500),

@@ -8,8 +8,8 @@ use cluster_proto::{
 use super::{Place, ShareTurns};
 
 impl ShareTurns {
-    /// Stops counting the pushes that a member has acknowledged against its window. The member holds them until their
-    /// receipts are committed.
+    /// Stops counting the pushes in `credit` against the member's window. The member holds them until their receipts
+    /// are committed.
     pub fn credit(&mut self, credit: &Credit) {
         let Some(m) = self.members.get_mut(&credit.member) else { return };
         for (push, share) in &credit.pushes {

@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// Runs without further faults until every command has its response.
+    /// Runs without further faults until the leader has applied all publishes and steps, and read all sent frames.
     fn settle(&mut self) {
         self.link.flush(self.now_ms);
         for _ in 0..100_000 {
