@@ -118,7 +118,7 @@ fn read_tls(
                 let _ = flush_tls(tls, tcp);
                 state.map_err(tls::io_error)?;
             }
-            // Return the data first. The next read reports the failure.
+            // Return the data first. If the connection has failed, the next read detects its end.
             Err(_) if buffer.len() > start => return Ok(buffer.len() - start),
             Err(e) => return Err(e),
         }

@@ -40,7 +40,7 @@ impl Tcp {
     }
 
     pub(super) fn shutdown(&self) {
-        // Fails if the peer has closed already.
+        // An error only means that the connection is already gone.
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 }

@@ -22,7 +22,7 @@ const RECEIPTS_MAX: usize = 1_024;
 const COLLECTED_RECEIPTS_MIN: usize = 3;
 
 /// Returns whether `to_hub` holds nothing but one batch of at least `COLLECTED_RECEIPTS_MIN` `Delivered`
-/// receipts. Those may wait, because the hub would batch them for longer anyway.
+/// receipts. Those may wait, because under load the hub usually batches them for longer anyway.
 pub(super) fn has_only_acknowledgements(to_hub: &[ToHub]) -> bool {
     let [ToHub::Receipts(all)] = to_hub else { return false };
     all.len() >= COLLECTED_RECEIPTS_MIN && all.iter().all(|(_, outcome, _)| *outcome == Outcome::Delivered)

@@ -51,7 +51,7 @@ impl<T: Transport> Shard<T> {
         self.burst.push(message);
     }
 
-    /// Delivers the burst without writing to the sockets, because more output may follow in this batch.
+    /// Delivers the burst. More output may follow in this batch, so a socket is written only if its output has no room.
     pub(super) fn deliver_burst(&mut self) {
         self.deliver_burst_and(|_, _| {});
     }

@@ -16,7 +16,8 @@ const UNLED_PER_TICK: u64 = AT_ONCE;
 /// How long a stopping edge waits for a leader before it uses the fixed pace. Waiting is worthwhile, because
 /// a disconnected terminal cannot reconnect while there is no leader.
 const LEADER_AWAITED_MS: u64 = 3_000;
-/// The time within which an edge disconnects all its terminals after [`Guidance::Isolated`].
+/// The time within which an edge disconnects all its terminals after [`Guidance::Isolated`], unless it is shutting
+/// down.
 const CUT_OFF_WITHIN_MS: u64 = 30_000;
 
 /// Whether the edge has a leader that paces its disconnects.

@@ -36,12 +36,10 @@ use super::{
 };
 use crate::era::Era;
 
-/// The time limit for the response to `Hello`. A control node responds from memory, so one that takes longer is paused
-/// or overloaded.
+/// The time limit for the response to `Hello`. For a new incarnation, the leader responds only after a commit.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
-/// The time limit for the leader to confirm a resume. The resume of a full edge has some megabytes, and the
-/// leader may have to wait for the first commit of its term. Each heartbeat response restarts this timeout: a
-/// leader that responds is alive, and busy with the resume of this edge or another.
+/// The time limit for the leader to confirm a resume. The resume of a full edge has some megabytes. Each heartbeat
+/// response restarts this timeout: a leader that responds is alive, and busy with the resume of this edge or another.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
 /// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader
 /// steps down well within this time. A node that still leads in an earlier term after that must belong to
@@ -64,7 +62,8 @@ pub struct EdgeLinkOptions {
     pub seed: u64,
     /// The number of commands in the publish lane at which [`EdgeLink::publish`] refuses further ones.
     pub publishes_max: usize,
-    /// The number of unanswered binds, unbinds and subscription changes at which only further unbinds are accepted.
+    /// The number of unanswered binds, unbinds and subscription changes at which further binds and subscription changes
+    /// are refused.
     pub requests_max: usize,
 }
 
@@ -88,7 +87,7 @@ pub struct EdgeLink {
     next_heartbeat_ms: EdgeMs,
     live_since_ms: EdgeMs,
     last_contact_ms: EdgeMs,
-    /// The term of the last leader, and when that leader last responded.
+    /// The term of the last leader, and when that leader last responded to `Hello` or a heartbeat.
     term: (u64, EdgeMs),
     /// Whether a leader has welcomed this incarnation.
     was_welcomed: bool,
@@ -185,7 +184,7 @@ impl EdgeLink {
         self.lease.until_ms()
     }
 
-    /// Returns whether the edge may deliver pushes and accept terminals: the link is live and the lease is valid.
+    /// Returns whether the edge may deliver pushes: the link is live and the lease is valid.
     pub fn may_act(&self, now_ms: EdgeMs) -> bool {
         self.is_live() && self.lease.is_valid(now_ms)
     }
@@ -201,7 +200,7 @@ impl EdgeLink {
         self.last_contact_ms
     }
 
-    /// Returns when a leader last responded.
+    /// Returns when a leader last responded to `Hello` or a heartbeat.
     pub fn last_led_ms(&self) -> EdgeMs {
         self.term.1
     }
@@ -221,7 +220,7 @@ impl EdgeLink {
         self.publishes.is_empty() && self.outbox.is_empty() && self.requests.is_empty()
     }
 
-    /// Returns the numbers of waiting publishes, receipt batches and requests, for gauges.
+    /// Returns the numbers of waiting publishes, receipt batches and requests.
     pub fn waiting(&self) -> (usize, usize, usize) {
         (self.publishes.len(), self.outbox.len(), self.requests.len())
     }
@@ -473,9 +472,9 @@ impl EdgeLink {
         self.outbox.covering_seq()
     }
 
-    /// Queues a session request, fills in its `seq` if it has one, and returns its number. Returns `None` if too many
-    /// requests wait, or if the link is not live and the request is of a kind that a new link does not resend, such as
-    /// `Pull`.
+    /// Queues a session request, fills in its `seq` if it has one, and returns its number. Returns `None` for a bind or
+    /// subscription change if too many requests wait. Returns `None` for a request that a new link does not resend,
+    /// such as `Pull`, if the link is not live.
     pub fn request(&mut self, body: SessionRequestBody) -> Option<u64> {
         if !is_kept(&body) {
             let request = self.is_live().then(|| self.requests.pass(body))?;
@@ -528,8 +527,8 @@ impl EdgeLink {
         self.lease.unanswered() > 0
     }
 
-    /// Drops the link and searches for the leader again. After the next resume, the leader resends the deliveries that
-    /// the edge has discarded.
+    /// Drops the link and searches for the leader again. Pushes that the edge has discarded are delivered on the next
+    /// link if they are still owed.
     pub fn restart(&mut self, now_ms: EdgeMs) {
         if matches!(self.state, EdgeState::Resuming | EdgeState::Live) {
             self.lose(now_ms, true);

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  socket ─► frames ─► bytes of MQTT     unmasked in place, in the buffer they were read into
-//!  socket ◄─ frames ◄─ bytes of MQTT     one frame for all waiting bytes, which are not copied
+//!  socket ◄─ frames ◄─ bytes of MQTT     one frame per write, whose bytes are not copied here
 //! ```
 //! tungstenite is used only for frame headers and for the handshake's accept key. Its own reader and writer keep a
 //! buffer per connection and copy every message. Here a frame's payload is passed on as it arrives, so an idle

@@ -12,7 +12,8 @@ pub(super) const BACKOFF_MS: (u64, u64) = (50, 1_000);
 /// The delay before a refused edge retries. An edge is refused, for example, while another process runs with
 /// its node id. The delay is long, so that this other process reaches a new leader first after a failover.
 pub(super) const REFUSED_PAUSE_MS: u64 = 5_000;
-/// The most redirects in a row that are followed at once. More mean that control nodes disagree on the leader.
+/// The most redirects that are followed without delay until the link is live again. The limit prevents a fast loop
+/// while control nodes disagree on the leader.
 pub(super) const REDIRECTS_MAX: u32 = 3;
 
 impl EdgeLink {
