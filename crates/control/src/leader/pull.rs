@@ -200,18 +200,22 @@ impl Pulls {
             }
             return None;
         };
-        let (is_last, last_read) = (rows.len() < max.into(), rows.last().map(|row| row.head.id()));
+        let is_last = rows.len() < max.into();
+        let mut read = after;
         if !rows.is_empty() {
+            for OwedRow { head, .. } in rows.iter() {
+                *(if head.is_urgent() { &mut read.urgent } else { &mut read.ordinary }) = head.id();
+            }
             let app = roster.presence().numbered(no)?.app;
             if cx.tables.has_quiet_hours() {
                 quiet.filter_page(cx, app, no, rows);
             }
             self.declined.filter_page(&cx.tables, app, no, rows);
         }
-        if let Some(ordinary) = last_read.filter(|_| rows.is_empty() && !is_last) {
+        if read != after && rows.is_empty() && !is_last {
             // All rows were filtered out. After an empty page the edge would ask for the same rows again, so read on
             // behind them in a later turn.
-            let request = PageRequest { after: After { ordinary, ..after }, ..pull.request };
+            let request = PageRequest { after: read, ..pull.request };
             self.defer(Pull { request, turn: 0, ..pull });
             return None;
         }

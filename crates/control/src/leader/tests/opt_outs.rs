@@ -7,7 +7,11 @@ use cluster_proto::{
     provenance::SentBy,
 };
 
-use super::{log_out::resume, quiet_hours::push_and_opt_out, *};
+use super::{
+    log_out::resume,
+    quiet_hours::{opt_out_of_sales, push_and_opt_out},
+    *,
+};
 
 const OPTED_OUT: State = State::Dropped(DropReason::OptedOut);
 
@@ -230,4 +234,23 @@ fn a_declined_push_that_the_current_connection_holds_is_not_dropped_by_its_pull(
     w.commit_unseen(Command::own(opt_out_of_all()));
     w.ask_for_page(link, no, epoch, PushId(0));
     assert!(w.state_has(push, State::Sent, no));
+}
+
+#[test]
+fn a_whole_page_of_declined_urgent_pushes_does_not_hide_an_older_ordinary_one() {
+    let (mut w, link, no) = with_phone();
+    let wanted = push_to_all(&mut w, false);
+    for _ in 0..70 {
+        let mut sale = accept(Audience::All, Qos::AtLeastOnce);
+        sale.options.urgent = true;
+        let options =
+            vec![AcceptOption::SentBy(SentBy::new("shop")), AcceptOption::Category("sales".to_owned())];
+        w.apply(CommandBody::accept_push(sale, options));
+    }
+    opt_out_of_sales(&mut w, no);
+    w.bind_request(link, "phone", 0);
+    let epoch = w.bound(link).expect("bound").epoch;
+    w.ask_for_page(link, no, epoch, PushId(0));
+    w.pass(TICK_MS);
+    assert_eq!(owed(w.page(link)), Some(vec![wanted]));
 }
