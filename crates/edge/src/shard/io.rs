@@ -132,7 +132,7 @@ impl<T: Transport> Shard<T> {
                 BytesMut::from(&buffer[..])
             }));
         }
-        // A stalled connection is checked at every tick. Set the timer here, because `perform` sets it only after an
+        // A stalled connection is checked on a timer. Set the timer here, because `perform` sets it only after an
         // action, and a packet that the session defers causes none.
         if connection.is_stalled() {
             self.arm(slot);

@@ -152,7 +152,7 @@ fn a_client_of_an_older_edge_is_disconnected_at_its_registration_or_when_the_edg
 }
 
 #[test]
-fn of_two_connections_of_a_newly_registered_client_the_newer_wins_whichever_edge_is_older_or_resumes_first() {
+fn a_newly_registered_client_keeps_at_most_one_of_two_connections_whichever_edge_is_older_or_resumes_first() {
     for (first_level, second_level) in [(Level::V0_3, Level::NEWEST), (Level::NEWEST, Level::V0_3)] {
         for order in [[0, 1], [1, 0]] {
             let (mut w, _) = with_edge();
@@ -186,8 +186,11 @@ fn of_two_connections_of_a_newly_registered_client_the_newer_wins_whichever_edge
             let case = format!("the newer connection at {second_level:?}, resumed in the order {order:?}");
             // An older edge cannot be sent the number, so even the newer connection must be made again there.
             let must_reconnect = second_level == Level::V0_3;
-            assert_eq!(is_closed, [true, must_reconnect], "{case}");
-            assert_eq!(w.leader.roster.is_bound(no), !must_reconnect, "{case}");
+            // If the newer connection has ended before the other is reported, there is no conflict. The client's
+            // next connection takes over.
+            let keeps_older = must_reconnect && order == [1, 0];
+            assert_eq!(is_closed, [!keeps_older, must_reconnect], "{case}");
+            assert_eq!(w.leader.roster.is_bound(no), keeps_older || !must_reconnect, "{case}");
         }
     }
 }
