@@ -17,7 +17,7 @@ impl Timeouts {
     /// For tests with real processes. The lease still outlasts the silence after which a link is closed.
     pub const SHORT: Self = Self { lease_ms: 2_500, level_delay: Duration::from_secs(1) };
 
-    /// Returns how long after its last frame an edge without a link is declared dead: its lease plus a margin.
+    /// Returns how long the leader waits for a silent edge before declaring it dead: the edge's lease plus a margin.
     pub const fn edge_lost_ms(self) -> u64 {
         self.lease_ms + 1_000
     }

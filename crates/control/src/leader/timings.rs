@@ -22,7 +22,7 @@ use tables::effect::AcceptedPush;
 const ACKNOWLEDGED_SECONDS: &str = "carillon_push_acknowledged_seconds";
 /// The most pushes that are timed at once. Beyond that, the oldest are discarded.
 const TIMED_MAX: usize = 64 * 1024;
-/// How long after its acceptance a push is timed.
+/// How long the acknowledgements of a push or wave are awaited.
 const TIMED_FOR_MS: u64 = 300_000;
 /// The longest duration of a span. It is shorter than `TIMED_FOR_MS`, because a span is not visible until it ends.
 const TRACED_FOR_MS: u64 = 30_000;
@@ -35,7 +35,7 @@ const COUNTED_MAX: usize = 4_096;
 pub(super) struct Timings {
     acknowledged: metrics::Histogram,
     timed: PushMap<Timed>,
-    /// The deadlines of the open spans, earliest first.
+    /// When to end each push's span if it is still open, earliest first.
     span_ends: VecDeque<(u64, PushId)>,
     traced_dispatches: BTreeMap<PushId, u8>,
 }

@@ -1,4 +1,4 @@
-//! Makes debug builds and the simulation fail when one turn of the leader does too much work.
+//! Makes debug builds fail when one turn of the leader does too much work.
 
 use tables::{Meter, STEP_ROWS};
 

@@ -1,5 +1,5 @@
-//! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted.
-//! Also changes the binding of a client that is registered while connected.
+//! Handles the end of a terminal's connection: when its edge reports it, when its user is signed out, or when the
+//! terminal or its app is deleted. Also changes the binding of a client that is registered while connected.
 
 use cluster_proto::{
     AppId, Epoch, Feature, TerminalId, TerminalNo, TerminalSet,
@@ -71,8 +71,8 @@ impl Unbinder<'_> {
         self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, app, terminal });
     }
 
-    /// Closes the connections of users who were signed out, before anything for the next user is dispatched.
-    /// Other edges are not sent the revocation, because the leader checks it at every Bind and resume.
+    /// Closes the connections of these signed-out terminals, before anything for their next users is dispatched. A
+    /// sign-out also revokes credentials, but edges need not be told: the leader checks them at every Bind and resume.
     pub(super) fn signed_out(&mut self, terminals: &[(AppId, TerminalId)]) {
         for (app, id) in terminals {
             if let Some((_, binding)) = self.roster.bound_as(&self.cx.tables, *app, id) {
@@ -165,8 +165,8 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
-            // The edge may write this member's shared pushes until the request to close arrives, so log them
-            // all as possibly written.
+            // If the terminal is a share's member, its edge may write the pushes assigned to it until the request to
+            // close arrives. So log them all as possibly written.
             let held = self.shares.held_by_any(&TerminalSet::one(no)).collect();
             let Self { cx, roster, handed, shares, .. } = self;
             Unreported { cx, roster, handed, shares }.record_possibly_written(held);

@@ -75,8 +75,8 @@ impl Unreported<'_> {
         }
     }
 
-    /// Logs all pushes in flight to these terminals as possibly written. Their connections have ended, but a withdrawal
-    /// may overtake their edge's uncommitted receipts.
+    /// Logs all pushes in flight to these terminals as possibly written. Their connections have ended or are being
+    /// closed, and a withdrawal may overtake their edge's uncommitted receipts.
     pub(super) fn of_ended(&mut self, ended: &TerminalSet) {
         let pushes = self.in_flight_to(ended).chain(self.shares.held_by_any(ended)).collect();
         self.record_possibly_written(pushes);

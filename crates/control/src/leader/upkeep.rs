@@ -59,9 +59,9 @@ impl Leader {
         }
     }
 
-    /// Handles the result of a step. If items remain that were due before the step began, the next step follows at
-    /// once, since other proposals have had their turn. Newer items wait for the next tick, so that a trickle costs few
-    /// log entries.
+    /// Handles the result of a step. If it succeeded and items remain that were due before it began, the next step
+    /// follows at once, since other proposals have had their turn. Newer items wait for the next tick, so that a
+    /// trickle costs few log entries.
     pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &ProposalResult) {
         let began_ms = self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.make_due(task);
@@ -118,7 +118,8 @@ impl Leader {
         }
     }
 
-    /// Proposes what must precede a step in the log, if the step expires pushes.
+    /// If a step expires QoS 0 pushes of earlier leaders, first proposes to drop them for the terminals that are
+    /// offline.
     fn prepare_expiry(&mut self, waiting: &Waiting) {
         if let Waiting::Expired(_, due) = waiting {
             let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
@@ -187,7 +188,8 @@ impl Leader {
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),
             PeriodicTask::EndLostConnections => due::end_lost_connections(cx, limit).map(awaited),
-            // Do not hand over yet: the next leader may have the keys to wake these terminals.
+            // Hand nothing over yet: this leader may yield to a node that can read the keys of the push services, and
+            // so can still wake the terminals.
             PeriodicTask::HandOver if cx.yields_for_keys => None,
             PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, turns, limit).map(awaited),
             PeriodicTask::RemoveApps => due::remove_app(cx, &self.roster, turns, limit).map(awaited),

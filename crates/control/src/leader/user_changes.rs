@@ -1,9 +1,9 @@
-//! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them.
-//! From level 9, a deletion and the registration of a connected client get such a list too.
+//! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them. From
+//! level 9, a deletion and the registration of a connected client get such a list too.
 //!
-//! Apply counts the listed pushes as sent, and the others as dropped. To keep the list complete until the
-//! command is applied, these terminals cannot pull any push in the range of ids that it covers. Newer pushes
-//! count as sent for a connected terminal, so that dispatch never has to wait.
+//! Apply uses the list to tell the pushes that count as sent from those that it drops. To keep the list complete until
+//! the command is applied, these terminals cannot pull any push in the range of ids that it covers. Newer pushes count
+//! as sent for a connected terminal, so that dispatch never has to wait.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use tokio::sync::oneshot;
 
 use super::{context::Context, output::Waiting, roster::Roster};
 
-/// The most pushes in flight that are searched for one list. Later ones count as sent.
+/// The most pushes in flight that are searched for one list. Later ones count as sent for connected terminals.
 const SEARCHED_MAX: usize = 64 * 1024;
-/// The size in bytes at which a list ends. Later pushes count as sent.
+/// The size in bytes at which a list ends. Later pushes count as sent for connected terminals.
 const LIST_SIZE_MAX: usize = 64 * 1024;
-/// Once pushes are withheld from this many terminals, further changes get no list, so all released pushes of their
-/// terminals count as sent.
+/// Once pushes are withheld from this many terminals, further changes get no list. All released pushes then count as
+/// sent for their connected terminals.
 const TERMINALS_MAX: usize = 256 * 1024;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Tests the leader on real tables. Proposals are applied at once, and edges are scripted.
+//! Tests the leader on real tables. Edges are scripted, and by default proposals are applied at once.
 
 mod alone;
 mod apps;

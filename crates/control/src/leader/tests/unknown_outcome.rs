@@ -10,8 +10,8 @@ fn keyed() -> CommandBody {
     CommandBody::AcceptPush(push)
 }
 
-/// Asserts that a push is withheld until it reaches `state`. `settle` makes the leader propose the command,
-/// whose first attempt has an unknown outcome and whose next two are refused.
+/// Asserts that a push is withheld until it reaches `state`. `settle` makes the leader propose the command that settles
+/// the push. The first attempt has an unknown outcome, and the next two are refused.
 fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, TerminalNo)) {
     let mut w = World::new();
     let no = w.register(&["tv-1"])[0];
