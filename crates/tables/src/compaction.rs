@@ -18,7 +18,7 @@ use super::{
     },
 };
 
-/// The maximum number of bytes that the key and the encoding add to a stored message.
+/// An estimate of the bytes that the key and the encoding add to a row of stored messages.
 const MESSAGE_OVERHEAD: u64 = 64;
 /// The maximum number of bytes of live blobs that one compaction moves to reclaim space. A full rewrite ignores it.
 const BLOBS_MOVED_MAX: u64 = 1024 * 1024 * 1024;

@@ -148,8 +148,8 @@ impl AcceptedPush {
         }
     }
 
-    /// Returns whether the push is only for best-effort subscribers (QoS 0 in a non-persistent session). A rescan
-    /// cannot find such a push.
+    /// Returns whether the push is only for best-effort subscribers (QoS 0 in a non-persistent session). A rescan may
+    /// miss such a push, because it is pending for nobody.
     pub fn is_best_effort_only(&self) -> bool {
         self.reaches_best_effort && self.pending.is_empty()
     }

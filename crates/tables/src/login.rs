@@ -116,11 +116,12 @@ impl Tables {
         .then_some(date)
     }
 
-    /// Returns whether a login may belong to a user who has left the terminal. That is so if the terminal has
-    /// had sign-ins, and the login is not known to belong to its current user or to the device.
+    /// Returns whether a login may belong to a user who has left the terminal. That is so if the terminal has had
+    /// sign-ins, unless the login is known to belong to its current user or to the device, or signs the current user
+    /// out.
     ///
-    /// A recent issue time does not rule this out, because an identity provider keeps refreshing the tokens
-    /// of a user who has left.
+    /// A recent issue time does not rule out a former user, because an identity provider keeps refreshing the tokens of
+    /// a user who has left.
     pub fn may_be_of_former_user(&self, login: &Login) -> bool {
         self.terminal_no(login.app, &login.terminal.id)
             .filter(|no| self.query(|view| read::<SignInRow>(view, &keys::sign_in(*no))).is_some())

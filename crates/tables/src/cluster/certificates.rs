@@ -13,12 +13,13 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the state of ACME, if the cluster has ever used it.
+    /// Returns the state of ACME, if any is stored.
     pub fn acme(&self) -> Option<AcmeState> {
         self.query(|view| read(view, &keys::acme()))
     }
 
-    /// Returns the hosts that the node's certificate must have, if an operator has set them.
+    /// Returns the hosts that the node's certificate must have, if an operator has set them. Hosts that were set before
+    /// a restore or recovery do not count.
     pub fn node_hosts(&self, node: NodeId) -> Option<Vec<String>> {
         let row = self.query(|view| read::<NodeHosts>(view, &keys::node_hosts(node)))?;
         (row.cluster == self.cluster_id()).then_some(row.hosts)

@@ -21,9 +21,9 @@ impl Tables {
     }
 }
 
-/// Drains a node. Refuses if all of `relies_on`, the nodes that could take over its work, are drained. The check must
-/// be in apply: if A relies on B and B on A, two concurrent drains would both pass a check made before they are
-/// proposed.
+/// Drains a node, or changes the rate of its drain. Refuses a new drain if all of `relies_on`, the nodes that could
+/// take over its work, are drained. The check must be in apply: if A relies on B and B on A, two concurrent drains
+/// would both pass a check made before they are proposed.
 pub(crate) fn drain(
     txn: &mut Txn<'_>,
     node: NodeId,

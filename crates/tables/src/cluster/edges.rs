@@ -88,7 +88,7 @@ pub(crate) fn admit(
     part: &BundlePart,
 ) -> Result<Option<Applied>, StoreError> {
     let key = keys::edge(origin.edge);
-    // The tables have no record of this edge. The edge must resume, which records its incarnation.
+    // The tables have no record that this edge has started. `Gap` makes the edge begin a new incarnation.
     let Some(mut row) = txn.read::<EdgeRow>(&key)? else { return Ok(Some(Applied::Gap(0))) };
     if origin.incarnation < row.incarnation || (origin.incarnation == row.incarnation && row.ended) {
         return Ok(Some(Applied::IncarnationOver));

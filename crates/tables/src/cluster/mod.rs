@@ -1,6 +1,6 @@
 //! Cluster-wide state: the level, the settings and the cluster id.
 //!
-//! The submodules hold signing keys, API tokens, edges, drains, the state after a restore, and the audit log.
+//! The submodules hold the other cluster-wide state, such as signing keys, API tokens, edges and the audit log.
 
 pub(super) mod access;
 pub(super) mod audit;

@@ -54,7 +54,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: MonitoringChange) -> Result<Appl
     Ok(Applied::Done)
 }
 
-/// Records an edge of the old cluster as lost, in the entry of a restore or recovery.
+/// Records an edge of the old cluster as lost at the time of a restore or recovery.
 pub(crate) fn record_missing(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
     let at_ms = txn.now_ms();
     record(txn, LostEdge { edge, address: String::new(), at_ms, is_removed: false })

@@ -39,8 +39,8 @@ fn in_force(tables: &impl Read, agreed: &Agreed) -> Result<u64, StoreError> {
     Ok(if is_changed { default_ms } else { 0 })
 }
 
-/// Returns the time to live of a will whose message expiry is `asked_ms`, or the default if it has none. The cap is
-/// `PUSH_TTL_MAX`, because apply cannot depend on a node's `push.ttl_max`.
+/// Returns the time to live of a will whose message expiry is `asked_ms`. Without an expiry, `publish-ttl` applies.
+/// `PUSH_TTL_MAX` stands in for `push.ttl_max`, because apply cannot depend on a node's configuration.
 pub(crate) fn of_will(txn: &Txn<'_>, asked_ms: Option<u64>) -> Result<u64, StoreError> {
     let max_ms = PUSH_TTL_MAX.as_millis() as u64;
     match asked_ms {

@@ -140,7 +140,7 @@ pub(super) fn first(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Opti
     Ok(read::<RefusalsRow>(tables, &key)?.and_then(|row| Some(row.0.first()?.0)))
 }
 
-/// Forgets the refusals of an edge whose incarnation has ended.
+/// Forgets the refusals and the bundle progress of an edge whose incarnation has ended.
 pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
     let of_lanes = LANES.map(|lane| keys::edge_refused(edge, lane_index(lane)));
     for key in of_lanes.into_iter().chain([keys::refused_in_bundles(edge), keys::bundle_progress(edge)]) {

@@ -1,8 +1,8 @@
 //! Recognises erased users in stored data.
 //!
-//! No index leads from a user to their pushes, events or audit records. So an erasure only stores the user's
-//! alias, and readers hide the data that matches it. Later, one [sweep](crate::spanning::sweep) for all
-//! recent erasures removes that data, and then the aliases.
+//! No index leads from a user to their pushes, events or audit records. So an erasure stores the user's alias and
+//! terminal ids, and readers hide the data that matches them. Later, one [sweep](crate::spanning::sweep) for all recent
+//! erasures removes that data, and then the aliases and ids.
 
 pub(crate) mod text;
 

@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the terminal's connection that has no disconnect event yet.
+    /// Returns the terminal's connection that has a connect event, but no disconnect event yet.
     pub fn open_connection(&self, app: AppId, terminal: &TerminalId) -> Option<OpenConnection> {
         self.query(|view| match view.agreed.choices_changed {
             0 => Ok(None),

@@ -208,7 +208,8 @@ pub(crate) fn remove_erased(
     Ok(next)
 }
 
-/// Removes the oldest events of each stream that has events from before `before_ms` or exceeds `bytes_max`.
+/// Removes the oldest events of the streams that have events from before `before_ms` or exceed `bytes_max`. Removes at
+/// most `limit` events in all.
 pub(crate) fn purge(
     txn: &mut Txn<'_>,
     before_ms: u64,

@@ -29,7 +29,8 @@ use crate::{
 
 /// The cost of examining a push or a batch, or of moving a deadline. Apply depends on this.
 const ROWS_PER_ITEM: usize = 8;
-/// A listing skips at most this many pushes whose fallbacks have ended since they were held.
+/// A listing examines at most this many pushes beyond its limit, to make up for those whose fallbacks have ended since
+/// they were held.
 const SKIPPED_MAX: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -106,8 +106,8 @@ impl Users {
         Ok(users)
     }
 
-    /// Groups candidates by user, and leaves out the users who need no message. A user needs none if, on a
-    /// current or former device, the push has arrived, is superseded, or is in one of the states
+    /// Groups candidates by user, and leaves out the users who need no message. A user needs none if, on a current or
+    /// former device, the push meets the fallback's `unless` condition, is superseded, or is in one of the states
     /// [`SETTLES_USER`].
     fn unreached(
         tables: &impl Read,
@@ -266,7 +266,8 @@ impl Users {
 }
 
 /// Applies the variants and frequency caps to the candidates that were in no wave, such as the offline terminals of a
-/// now-or-never push, and removes those that are held out or capped. This applies to a fallback per terminal too.
+/// push for online terminals only. Removes those that are held out or capped. This applies to a fallback per terminal
+/// too.
 fn decide_unreleased(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -297,8 +298,8 @@ fn needs_name(
     let signed_out = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LoggedOut))?;
     let left = selection.in_state(tables, &user.addressed, State::Dropped(DropReason::LeftAudience))?;
     for no in &user.addressed - signed_out - left {
-        // With a late audience (no `selected_at`), the devices were selected after this deadline was queued.
-        // So `has_same_user`, which compares with the deadline's time, does not apply.
+        // With a late audience (no `selected_at`), the devices were selected after this deadline was queued. So
+        // `has_same_user`, which compares with the command that queued the deadline, does not apply.
         if selection.row.selected_at.is_none() || selection.has_same_user(tables, TerminalNo(no))? {
             return Ok(false);
         }
