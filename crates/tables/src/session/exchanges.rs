@@ -1,15 +1,15 @@
 //! Stores the unfinished exchanges that a session resumes when its terminal reconnects: outbound deliveries, and
 //! inbound QoS 2 packet ids that wait for PUBREL (MQTT section 4.1.0, "Session state").
 //!
-//! A QoS 2 delivery has a row from its first PUBLISH until PUBCOMP, which each [`Step`] updates. A QoS 1 delivery gets
-//! a row if it is unacknowledged when its edge reports the end of the connection, and is then resent with the same
-//! packet id ([MQTT-4.4.0-1]). That row stays until the next connection ends, so that a CONNECT that is proposed twice
-//! gets the same result. Deliveries that were in flight on a lost edge are still owed, and are sent with new packet
-//! ids.
+//! A QoS 2 delivery has a row from its first PUBLISH until PUBCOMP. Each [`Step`] updates that row. A QoS 1 delivery
+//! gets a row if it is unacknowledged when its edge reports the end of the connection, and is then resent with the same
+//! packet id ([MQTT-4.4.0-1]). Resuming the session does not delete that row, so that a CONNECT that is proposed twice
+//! gets the same result. QoS 1 deliveries that were in flight on a lost edge without a row are still owed, and are sent
+//! with new packet ids.
 //!
 //! A delivery that was begun or sent may have arrived. If its push is withdrawn while the session has no connection,
-//! the terminal settles as sent ([`handed_out`]). A settled push is not resent. The QoS 2 exchange of a recalled push
-//! continues with PUBREL.
+//! the terminal settles as sent ([`handed_out`]). A settled push is not resent at QoS 1. The QoS 2 exchange of a
+//! recalled push continues with PUBREL.
 //!
 //! # Ordering
 //!
@@ -280,8 +280,8 @@ pub(crate) fn end_settled(
     Ok(())
 }
 
-/// Stores the stage `Received` for the exchanges that a session resumes with PUBREL because their push was
-/// recalled. The result of [`is_recalled`] can change, so a later connection could otherwise resend the
+/// Stores the stage `Received` for the exchanges that a session resumes with PUBREL although no PUBREC
+/// has arrived. The result of [`is_recalled`] can change, so a later connection could otherwise resend the
 /// PUBLISH. After a PUBREL, the terminal would take that PUBLISH for a new message.
 pub(super) fn end_recalled(
     txn: &mut Txn<'_>,
@@ -437,7 +437,7 @@ fn is_settled_unsent(tables: &impl Read, push: &PushSets, target: TerminalNo) ->
     })
 }
 
-/// Merges two lists by push id, which is the order of dispatch. Each list keeps its own order.
+/// Merges two lists by push id, which approximates the order of dispatch. Each list keeps its own order.
 fn merge(left: Vec<Outbound>, right: Vec<Outbound>) -> Vec<Outbound> {
     let mut left = left.into_iter().peekable();
     let mut right = right.into_iter().peekable();

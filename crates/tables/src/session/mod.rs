@@ -1,7 +1,7 @@
 //! Stores MQTT sessions, and which connection holds each of them.
 //!
-//! A session is created by [`connect`] or [`subscribe`], or is [`imported`]. It carries [`wills`] and [`exchanges`],
-//! and [`ending`] removes it with all its state.
+//! A session is usually created by [`connect`] or [`subscribe`], or is [`imported`]. It carries [`wills`] and
+//! [`exchanges`], and [`ending`] removes it with all its state.
 
 mod answers;
 pub(super) mod connect;
@@ -56,7 +56,7 @@ pub struct SessionRecord {
     /// The edge that holds its connection, or held it last.
     pub edge: NodeId,
     pub incarnation: Incarnation,
-    /// The number that the edge gave to the connection.
+    /// The number that the edge gave to the connection, or 0 if the session is imported or has ended.
     pub bind_no: u64,
     pub expiry_s: u32,
     /// When the session was detached, in log time, or `None` while a connection holds it.

@@ -12,13 +12,14 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The approximate maximum number of rows that one entry may touch to remove terminals.
+/// The approximate maximum number of rows that one entry may touch to remove terminals or sessions.
 const REMOVED_ROWS_MAX: usize = 10_000;
 
 /// Returns how many of these terminals, from the first on, one entry can remove with all their rows. The first always
 /// counts, because a terminal is never removed in part.
 pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    // A block's owed rows are read once for all its terminals. The first terminal's block is read in any case.
+    // A block's owed rows count once for all its terminals. Those of the first terminal's block do not count, because
+    // they are read in any case.
     let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
     count_within_limit(txn, nos, |no| {
         let mut rows = vec![keys::subscriptions(no), keys::outbounds(no), keys::inbounds(no)];

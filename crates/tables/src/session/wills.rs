@@ -76,7 +76,7 @@ pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRo
 }
 
 /// Updates the ACL rules that a stored will is checked against, or discards the will if it is no longer allowed. Has no
-/// effect unless the connection still holds the session, with a will.
+/// effect unless the session has a will, and the connection holds the session or held it last.
 pub(crate) fn renew(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
@@ -109,9 +109,9 @@ pub(super) fn take(
     Ok(will)
 }
 
-/// Handles a lost connection whose session expires after `expiry_s`. Returns the will if it is to be published now
-/// ([MQTT-3.1.2-8]); otherwise the will waits for its delay or for [`publish_due`]. The caller writes the session's
-/// row.
+/// Handles a lost connection whose session expires after `expiry_s`. A will that has a delay, or any will if
+/// `may_publish` is false, is queued for [`publish_due`]. Any other will is removed, and returned if it may be
+/// published ([MQTT-3.1.2-8]). The caller writes the session's row.
 pub(super) fn lost(
     txn: &mut Txn<'_>,
     no: TerminalNo,

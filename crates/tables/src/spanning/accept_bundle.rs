@@ -1,4 +1,4 @@
-//! Accepts a bundle of pushes. The tables change exactly as if each push had a command of its own.
+//! Accepts a bundle of pushes. Each push has the same effect as if it had a command of its own.
 //!
 //! A bundle is cheaper because its messages are stored without decoding, an app's rows are read and written once, and
 //! pushes to a few terminals share a hint.
@@ -103,7 +103,7 @@ struct Accepting<'a> {
     token: Option<&'a str>,
     category: Option<&'a str>,
     options: &'a BundleOptions,
-    /// The publish options of each message, if the bundle is from an edge.
+    /// The publish options of an edge's messages, by index. Messages beyond the list have none.
     published: &'a [Option<PublishOptions>],
     /// The cached data of the app that was looked up last.
     app: Option<App>,

@@ -1,4 +1,5 @@
-//! Erases a user: removes what is stored under the user's alias, and leaves the rest to the [sweep](super::sweep).
+//! Erases a user: deletes the user's terminals and what is stored under the user's alias. The [sweep](super::sweep)
+//! later removes the user from pushes, events and audit records.
 
 use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, erasure::ErasedRow, rows::TerminalRow};
 use roaring::MultiOps as _;
@@ -22,7 +23,7 @@ use crate::{
 
 /// The most terminals that one command deletes. Apply depends on this.
 pub(crate) const TERMINALS_MAX: usize = 64;
-/// The most former terminals of the user that one command covers. Apply depends on this.
+/// The most of a user's former terminals that one command takes from `abandoned`. Apply depends on this.
 const ABANDONED_MAX: usize = 256;
 
 impl Tables {
@@ -31,8 +32,8 @@ impl Tables {
     }
 }
 
-/// Applies [`cluster_proto::user::UserChange::Erase`]. The result has a `next` if the user has more terminals
-/// than this command could delete or cover.
+/// Applies [`cluster_proto::user::UserChange::Erase`]. The result has a `next` if the command must be repeated for
+/// more of the user's current or former terminals.
 pub(crate) fn user(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<Applied, StoreError> {
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));

@@ -1,7 +1,7 @@
 //! Imports the devices of another push service: terminals with their users, tags, profiles, addresses and opt-outs.
 //!
-//! Only the parts that differ from an id's [previous import](ImportedRow) are applied. Opt-outs follow the address,
-//! because one device can have several ids.
+//! Only the parts that differ from an id's [previous import](ImportedRow) are applied. A device's opt-outs also
+//! apply to the terminal that has its wake address, because one device can have several ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,7 @@ enum Outcome {
     Unreachable { loses_address: bool },
 }
 
-/// Imports all devices, or none.
+/// Imports devices. A refusal changes nothing.
 pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied, StoreError> {
     let DeviceImport { app, signed_by, restores_deleted, devices } = import;
     let Some(app_revoked_until) = app::find(txn, app)?.map(|row| row.revoked_until) else {

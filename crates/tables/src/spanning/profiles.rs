@@ -1,6 +1,6 @@
 //! Applies the commands that change profiles, alone or together with tags and aliases.
 //!
-//! A profile is changed after the alias, because a change of user removes the quiet hours.
+//! A profile is changed after the alias, because a change of user may remove the quiet hours.
 
 use std::collections::BTreeMap;
 

@@ -99,8 +99,8 @@ fn remove_due(
 #[derive(Debug, Default)]
 pub(super) struct Step {
     pushes: usize,
-    /// The work that counts towards [`PURGED_PER_STEP_MAX`]: one item for a push with its own rows, and at
-    /// least one for a bundle (see [`ROWS_PER_ITEM`]).
+    /// The work that counts towards [`PURGED_PER_STEP_MAX`]: one item for a push with its own rows or a postponed
+    /// purge, and at least one for a bundle (see [`ROWS_PER_ITEM`]).
     items: usize,
     /// The rows that the step has changed, apart from the few that every push has.
     rows: u64,

@@ -32,7 +32,7 @@ use crate::{
     terminal::connected,
 };
 
-/// The operator's options for a restore or recovery, and what the command found out about the old cluster.
+/// The operator's options for a restore or recovery, and what was found out about the old cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// The new cluster is a rehearsal: its outbound traffic stays paused, and it never fences the old cluster.
@@ -47,7 +47,7 @@ pub struct Plan {
     pub sends_overdue: bool,
     /// The operator keeps the cluster at its level, so the recovery must not raise it to level 9.
     pub holds_level: bool,
-    /// The reasons to pause outbound traffic that the command has found.
+    /// The reasons to pause outbound traffic that were found during the restore or recovery.
     pub found: Vec<Pause>,
     /// A fresh signing key. It is installed only if the new cluster is a rehearsal, or the old one was.
     pub new_key: Option<SigningKey>,

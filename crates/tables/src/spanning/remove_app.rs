@@ -213,7 +213,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
 
 fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
     txn.memory.filter_costs.forget(app);
-    // Each `if` deletes the rows that one level added.
+    // The rows are grouped by the level that added them.
     if txn.level() >= Level::V0_2 {
         txn.delete(keys::subscription_quota(app));
         txn.delete(keys::opt_out_count(app));

@@ -1,4 +1,4 @@
-//! Removes what a user leaves behind on a terminal, in the command that ends their alias.
+//! Removes what a user leaves behind on a terminal: pending pushes, the session and access.
 
 use cluster_proto::{
     AppId, Feature, TerminalId, TerminalNo, TerminalSet,
@@ -36,9 +36,8 @@ pub(super) fn end_deliveries(
     Ok(taken)
 }
 
-/// Stops the delivery of the pending pushes of terminals whose users have left. Unless `everything` is set,
-/// only pushes to an alias are stopped. Returns how many were settled at once; the rest is deferred. Needs
-/// level 9.
+/// Stops the delivery of these terminals' pending pushes. Unless `everything` is set, only pushes to an alias are
+/// stopped. Returns how many were settled at once; the rest is deferred. Needs level 9.
 pub(super) fn cut_off_pushes(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -93,8 +93,8 @@ pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
     Ok(Applied::Changed { changed, full: 0, next: later.first().copied() })
 }
 
-/// Ends the sessions and drops the pending pushes of registered terminals that are about to be removed. Handles as many
-/// as this entry has room for, from the start of `nos`, and returns that number.
+/// Ends the sessions of registered terminals that are about to be removed, and settles their pending pushes, in steps
+/// if need be. Handles as many terminals as this entry has room for, from the start of `nos`, and returns that number.
 pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     if !txn.has(Feature::DeferredWork) {
         let now = &nos[..room::removable(txn, nos)?];

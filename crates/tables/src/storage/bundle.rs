@@ -297,8 +297,8 @@ impl Bundle {
         }
     }
 
-    /// Writes a row that [`Self::push`] returned back into the bundle. Only the states of its terminals, `withdrawn`
-    /// and `settled_at_ms` may have changed.
+    /// Writes a row that [`Self::push`] returned back into the bundle. Only `withdrawn`, `settled_at_ms`, and the
+    /// states and application receipts of its terminals may have changed.
     pub(super) fn update(&mut self, id: PushId, push: &PushRow) {
         let Some(at) = self.index_of(id) else { return };
         let targets = self.targets_of(at);
