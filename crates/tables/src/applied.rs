@@ -15,14 +15,15 @@ use cluster_proto::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// The command succeeded, and has no further result.
+    /// Apply has not refused the command, and has no further result. The command may have had no effect.
     Done,
     /// A command with this edge, lane and sequence number was applied before, in whole or in part.
     Duplicate,
     /// The command is out of sequence, or its incarnation is not recorded, so the edge must resume. Holds the last
     /// sequence number that was applied, or 0.
     Gap(u64),
-    /// The command came from an incarnation of the edge that was replaced or declared dead.
+    /// The edge's incarnation was replaced or declared dead, or dates from before the cluster was restored or
+    /// recovered.
     IncarnationOver,
     /// The app that was created, or that already had the name.
     App(AppId),
@@ -40,7 +41,7 @@ pub enum Applied {
         no: Option<TerminalNo>,
         /// The session's id, or `None` if the terminal has no session.
         session: Option<SessionId>,
-        /// Whether the session existed before this connection (MQTT's Session Present).
+        /// MQTT's Session Present: whether the client is told that its earlier session continues.
         present: bool,
         expiry_s: u32,
         /// The session's subscriptions, filled only for `OpenSession`. With `Feature::DeferredWork`, only the first
@@ -86,12 +87,13 @@ pub enum Applied {
         /// How many were skipped because of a limit: terminals that would have too many tags, or imported retained
         /// messages that exceed a quota.
         full: u64,
-        /// The first terminal that was not processed, if the command did not fit into one entry.
+        /// Set if the command did not fit into one entry. After a deletion of terminals, it is the first that was not
+        /// processed.
         next: Option<TerminalNo>,
     },
-    /// The last push that was accepted before the command.
+    /// The last push id that was assigned before the command.
     LastPush(PushId),
-    /// A user is signed in, and may be given a credential.
+    /// A sign-in or its renewal succeeded, or a login signed out the terminal's previous user.
     SignedIn {
         no: TerminalNo,
         /// The issue time that the credential must carry, in seconds since the Unix epoch. The next sign-out revokes a
@@ -122,8 +124,9 @@ pub enum Applied {
     Fetched(Vec<PushId>),
     Imported(ImportCounts),
     Reported {
-        /// How many of the named pushes exist, are for this terminal and, from level 9, are released to it. For
-        /// `WakeChange::Confirm`, how many confirmations match a wake that carried its message through the webhook.
+        /// How many of the named pushes exist, are for this terminal and, from level 9, are released to it. A push
+        /// counts each time that it is named. For `WakeChange::Confirm`, how many confirmations match a wake that may
+        /// have carried its message through the webhook.
         known: u64,
     },
 }
@@ -181,8 +184,8 @@ pub enum Refusal {
     /// The session would exceed the maximum number of subscriptions.
     #[error("the session would have too many subscriptions: unsubscribe from some filters first")]
     TooManySubscriptions,
-    /// The session belongs to a newer connection, or has ended. Also given if an earlier message that the command
-    /// depends on was not accepted, or if the command is malformed.
+    /// The session has ended or belongs to another connection, or the connection's edge is dead. Also given if an
+    /// earlier message that the command depends on was not accepted, or if the command is malformed.
     #[error("the session has ended or belongs to a newer connection: connect again")]
     Stale,
     /// The push has no release plan.
@@ -211,8 +214,8 @@ pub enum Refusal {
          purged, remove retained messages, or raise its quota with `carillon app update --stored-bytes`"
     )]
     StoredQuota(u64),
-    /// A subscriber's backlog is full, and the app is set to refuse topic pushes then instead of dropping them. Holds
-    /// the backlog's limit.
+    /// A subscriber's backlog is far above its limit, and the app is set to refuse topic pushes then instead of
+    /// dropping them. Holds the backlog's length from which they are refused.
     #[error(
         "a subscriber of this topic has {0} pushes waiting, and the app has `--when-full wait`: retry later; \
          `carillon doctor` names the subscriber"
@@ -272,7 +275,7 @@ pub enum Refusal {
         "nothing was done: the terminal has another alias than the one given; check the spelling, or whether another user has logged in"
     )]
     AliasChanged,
-    /// A renewal names a user who is not signed in on the terminal.
+    /// A renewal names a user who is not signed in on the terminal, or the terminal was revoked.
     #[error(
         "no credential was issued: this user is not signed in on the terminal, or it was revoked or deleted; have the \
          user sign in again"
@@ -361,8 +364,7 @@ pub enum Refusal {
          those terminals first and name them"
     )]
     CampaignNarrowsNames,
-    /// A late audience, which is resolved again for every wave, names a label. Every wave would read the whole
-    /// campaign.
+    /// A push with a pace or stages has a label in its late audience. Every wave would read the whole campaign.
     #[error(
         "a late audience that names a label cannot have a pace or stages: leave out the late audience, the label, or \
          the pace and stages"

@@ -1,6 +1,6 @@
 //! Applies log entries, by dispatching each command to the domain that handles it.
 //!
-//! Apply must be deterministic: its result depends only on the command, the entry's time and the tables.
+//! Apply must be deterministic: its result depends only on the entry, with its position and time, and the tables.
 //!
 //! A refused command changes nothing, except that it uses up the sequence number that its edge gave it. That number is
 //! recorded as refused, because the response may be lost and the edge may send the command again.

@@ -14,8 +14,8 @@ impl Tables {
     }
 }
 
-/// Returns whether the app's publishers wait for a full backlog. Always `false` below level 9, where the row cannot
-/// exist.
+/// Returns whether the app's publishers wait while a subscriber's backlog is full. Always `false` below level 9, where
+/// the row cannot exist.
 pub(crate) fn waits(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
     Ok(tables.with_value(&keys::waits_when_full(app), |_| ())?.is_some())
 }

@@ -27,8 +27,8 @@ use crate::{
     terminal::departures,
 };
 
-/// The largest resolved audience that fits into a log entry beside the largest message. Apply resolves a larger one
-/// itself.
+/// The size limit for a resolved audience, which must fit into a log entry beside its message. Apply resolves a larger
+/// one itself.
 const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 /// The size limit for a resolved late audience, whose command has no message. The sets of terminals with the push in
 /// flight, which that command may carry, count towards it.
