@@ -42,7 +42,7 @@ pub struct ReceiptPage {
     pub next: StreamCursor,
     /// The log index from which all deltas are still stored; 0 if none was ever removed.
     pub began_at: u64,
-    /// Whether the stream currently ends with this page.
+    /// If `true`, the stream currently ends with this page. Always `false` for a coalesced page.
     pub is_end: bool,
 }
 

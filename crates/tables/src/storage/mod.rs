@@ -1,5 +1,5 @@
-//! The storage layer under the other modules of this crate: the database, its keys and values, and its caches. It knows
-//! nothing about commands.
+//! The storage layer under the other modules of this crate: the database, its keys and values, and its caches. It does
+//! not interpret commands.
 //!
 //! Apply reads and writes through a [`txn::Txn`], and queries read a [`view::View`]. Both implement [`db::Read`].
 

@@ -1,5 +1,5 @@
-//! Collects the accepted pushes and the changes of delivery state while an entry is applied. When the entry ends, they
-//! are written to the receipt streams.
+//! Collects the accepted pushes, the changes of delivery state and all other receipts while an entry is applied. When
+//! the entry ends, they are written to the receipt streams.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use cluster_proto::{AppId, PushId, TerminalSet, receipts::ReceiptKind};
 
 use super::full_backlogs::Found;
 
-/// The accepted pushes and state changes of the current log entry, and the counts for metrics.
+/// What the current log entry adds to the receipt streams, and the counts for metrics.
 #[derive(Debug, Default)]
 pub(crate) struct ReceiptChanges {
     entry: Vec<(About, Note)>,

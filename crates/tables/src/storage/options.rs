@@ -94,7 +94,7 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.set_merge_operator_associative("carillon.set-union", merge::union);
         }
         Family::Payloads => {
-            // Payloads never change, so large ones go to blob files, which compaction does not rewrite.
+            // Payloads rarely change, so large ones go to blob files, which most compactions do not rewrite.
             options.set_enable_blob_files(true);
             options.set_min_blob_size(4 * 1024);
             options.set_blob_compression_type(DBCompressionType::Lz4);

@@ -1,16 +1,15 @@
 //! Remembers the first row of each key range that is deleted from the front: queues, long backlogs, and the rows of a
 //! deleted app.
 //!
-//! RocksDB keeps a tombstone for every deleted row until a compaction, which never comes without further writes. A scan
-//! must skip all tombstones before the first row, and the leader scans every queue five times a second. So scans start
+//! RocksDB keeps a tombstone for every deleted row until a compaction, which may be long in coming. A scan must skip
+//! all tombstones before the first row, and the leader scans the queues of due work five times a second. So scans start
 //! at the remembered row instead.
 
 use std::collections::BTreeMap;
 
 use super::keys::{self, Key};
 
-/// The most queues whose start is remembered; at this limit all starts are forgotten. There are a few queues per app
-/// and per long backlog, and one per block.
+/// The most queues whose start is remembered. At this limit, all starts are forgotten.
 const SCAN_STARTS_MAX: usize = 256 * 1024;
 
 /// Maps a queue's prefix ([`keys::queue_of`]) to a key before which the queue has no committed row.

@@ -84,8 +84,8 @@ pub(crate) struct Txn<'a> {
     pub(crate) noted: ReceiptChanges,
     /// The terminals whose previous users are signed out when the current command ends.
     pub(crate) users_left: Vec<(AppId, TerminalNo)>,
-    /// The leader's list of the pushes that may be in flight to the current command's terminals, if the command
-    /// carries one.
+    /// The leader's list of the pushes that may be in flight to the current command's terminals or shares, if the
+    /// command carries one.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The late audience of a push as the leader has resolved it, if the current command carries one.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
@@ -214,7 +214,7 @@ impl<'a> Txn<'a> {
         self.push_id(self.head.last_push)
     }
 
-    /// Runs `work`, and charges the rows that it changes to the budget.
+    /// Runs `work`, and charges the budget for the rows that it changes, except those that this entry changed before.
     pub(crate) fn charged<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         let before = self.work.changes.touched_len();
         let result = work(self);
@@ -227,7 +227,7 @@ impl<'a> Txn<'a> {
     }
 
     /// Returns for each owed key whether its row exists. The keys must be in ascending order. The rows of a terminal
-    /// are adjacent, so one seek finds them all.
+    /// are adjacent, so their lookups can share a seek.
     pub(crate) fn has_owed(&self, keys: &[Key]) -> Result<Vec<bool>, StoreError> {
         let mut found = Vec::with_capacity(keys.len());
         let mut rows = self.db.owed_steps()?;
@@ -284,7 +284,7 @@ impl<'a> Txn<'a> {
         *self.work.changes.touch(key, false) = Change::Delete;
     }
 
-    /// Returns the set of terminals under `key` for changing, or an empty set if there is no row. The set is encoded
+    /// Returns the set under `key` for changing, or an empty set if there is no row. The set is encoded
     /// when the entry ends, and its row is deleted if it is empty then.
     pub(crate) fn set_mut(&mut self, key: Key) -> Result<&mut RoaringBitmap, StoreError> {
         if !matches!(self.work.changes.get(&key), Some(Change::Set(_))) {

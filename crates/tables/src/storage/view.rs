@@ -61,7 +61,7 @@ pub(crate) struct View {
     /// The change counters of the login configuration and of users, kept in memory because every anonymous CONNECT
     /// needs them.
     pub(crate) login_counts: LoginCounts,
-    /// The cluster's values for the nodes' settings, kept in memory because every push needs some of them.
+    /// The cluster's values for the nodes' settings.
     pub(crate) shared_settings: Arc<SharedSettings>,
 }
 

@@ -7,7 +7,7 @@
 //!
 //! A share's terminal row has the id `$share/NAME/FILTER`, cut to the length of a terminal id. That id is for display
 //! only: a lookup by id never finds a share. When the last member leaves, the share is removed and its pending pushes
-//! are dropped (`session-gone`).
+//! are dropped (`session-gone`). Those that are recorded as possibly written settle as sent instead.
 
 use cluster_proto::{
     AppId, Qos, TerminalId, TerminalNo, TerminalSet,

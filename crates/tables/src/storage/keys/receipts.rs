@@ -44,14 +44,15 @@ pub(crate) fn webhook_place(app: AppId, feed: Feed) -> Key {
     tagged(feed, tag::WEBHOOK_PLACE, tag::EVENT_WEBHOOK_PLACE, tag::FALLBACK_WEBHOOK_PLACE).u32(app.0).done()
 }
 
-/// app → the replaced secrets with which its webhook still signs.
+/// app → the replaced secrets of its webhook, each with the time until which it still signs.
 pub(crate) fn webhook_old_secrets(app: AppId, feed: Feed) -> Key {
     tagged(feed, tag::WEBHOOK_OLD_SECRETS, tag::EVENT_WEBHOOK_OLD_SECRETS, tag::FALLBACK_WEBHOOK_OLD_SECRETS)
         .u32(app.0)
         .done()
 }
 
-/// app → how many items its webhook has skipped as too large, and the last of them.
+/// app → how many items its webhook has skipped, and the last of them. For the fallback feed, a push that is purged
+/// before its items are posted counts as one.
 pub(crate) fn webhook_skipped(app: AppId, feed: Feed) -> Key {
     tagged(feed, tag::WEBHOOK_SKIPPED, tag::EVENT_WEBHOOK_SKIPPED, tag::FALLBACK_WEBHOOK_SKIPPED)
         .u32(app.0)

@@ -127,7 +127,7 @@ pub(crate) fn erased_user(app: AppId, alias: &str) -> Key {
     Builder(erased(app)).u8(0).tail(alias)
 }
 
-/// (app, terminal id) → the newest push, event and audit record that the unfinished erasure of its user covers.
+/// (app, terminal id) → the newest push, event and audit record that the unfinished erasure of its last user covers.
 pub(crate) fn erased_terminal(app: AppId, id: &str) -> Key {
     Builder(erased(app)).u8(1).tail(id)
 }
@@ -142,7 +142,8 @@ pub(crate) fn last_event_of_former_user(no: TerminalNo) -> Key {
     Builder(has_records()).u8(6).u32(no.0).done()
 }
 
-/// terminal → the hash of the alias of the user who last left the terminal without a user.
+/// terminal → the alias hash of the last user who left it with no other user taking over. The hash becomes 0 when
+/// that user is erased.
 pub(crate) fn abandoned_by(no: TerminalNo) -> Key {
     Builder(has_records()).u8(7).u32(no.0).done()
 }
@@ -152,7 +153,7 @@ pub(crate) fn all_abandoned(app: AppId, user_hash: u64) -> Key {
     Builder(has_records()).u8(8).u32(app.0).u64(user_hash).done()
 }
 
-/// Exists for each [`abandoned_by`] row, so that the rows of a user can be found.
+/// (app, alias hash, terminal): the terminal's [`abandoned_by`] row names this user.
 pub(crate) fn abandoned(app: AppId, user_hash: u64, no: TerminalNo) -> Key {
     Builder(all_abandoned(app, user_hash)).u32(no.0).done()
 }

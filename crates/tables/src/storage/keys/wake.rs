@@ -95,8 +95,7 @@ pub(crate) fn inbox(no: TerminalNo) -> Key {
     Builder::new(tag::INBOX).u32(no.0).done()
 }
 
-/// terminal → the latest issue time that a credential of its previous user can have, in seconds since the
-/// Unix epoch.
+/// terminal → the issue time up to which a credential counts as its previous user's, in seconds since the Unix epoch.
 pub(crate) fn logged_out_at(no: TerminalNo) -> Key {
     Builder::new(tag::LOGGED_OUT_AT).u32(no.0).done()
 }
@@ -126,8 +125,8 @@ pub(crate) fn wake_sets(push: PushId) -> Key {
     Builder::new(tag::WAKE_SET).u64(push.0).done()
 }
 
-/// (push, kind, block) → the terminals in one of the push's sets for wakes, fallbacks and other bookkeeping. "The
-/// tables" in `docs/internals/storage.md` describes the kinds. Returns the prefix, without the block.
+/// (push, kind, block) → one of the push's sets for wakes, fallbacks and other bookkeeping. `WakeSet` describes the
+/// kinds. Returns the prefix, without the block.
 pub(crate) fn wake_set(push: PushId, kind: u8) -> Key {
     Builder(wake_sets(push)).u8(kind).done()
 }

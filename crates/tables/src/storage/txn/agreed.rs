@@ -21,26 +21,26 @@ pub(crate) struct Agreed {
     pub(crate) origin: Option<ClusterId>,
     /// A copy of [`cluster_proto::event::Choices::changes`].
     pub(crate) choices_changed: u64,
-    /// Whether any push ever had labels. Until one has, lookups of labels are skipped.
+    /// Whether any push has ever had labels. Until then, lookups of labels can be skipped.
     pub(crate) has_labels: bool,
-    /// Whether any push or opt-out has ever had a category. Until then, categories are not looked up.
+    /// Whether any push or opt-out has ever had a category. Until then, lookups of categories can be skipped.
     pub(crate) has_categories: bool,
-    /// Whether any app has ever used wakes or inboxes. Until then, their rows are not looked up.
+    /// Whether any app has ever used wakes or inboxes. Until then, lookups of their rows can be skipped.
     pub(crate) has_wakes: bool,
-    /// Whether any push has ever had a fallback. Until then, fallbacks are not looked up.
+    /// Whether any push has ever had a fallback. Until then, lookups of fallbacks can be skipped.
     pub(crate) has_fallbacks: bool,
-    /// Whether any push has ever had the option `enough`. Until then, its rows are not looked up.
+    /// Whether any push has ever had the option `enough`. Until then, lookups of its rows can be skipped.
     pub(crate) has_enough: bool,
-    /// Whether any user has ever had a record. Until then, records are not looked up.
+    /// Whether any user has ever had a record. Until then, lookups of records can be skipped.
     pub(crate) has_records: bool,
-    /// Whether any app has ever had rules for sending. Until then, rules are not looked up.
+    /// Whether any app has ever had rules for sending. Until then, lookups of rules can be skipped.
     pub(crate) has_rules: bool,
     /// The number of apps with an unfinished erasure.
     pub(crate) erasing_apps: u32,
     /// Whether any terminal or app has had quiet hours.
     pub(crate) has_quiet_hours: bool,
-    /// The highest id of a push that an edge may have written to a connection that has since ended. Later
-    /// pushes need no lookup of `keys::lost_connections`.
+    /// An upper bound on the ids of the pushes that are logged as possibly written to a connection that has since
+    /// ended. Later pushes need no lookup of `keys::lost_connections`.
     pub(crate) written_upto: PushId,
     /// Whether fallback deadlines restart at the next entry that has a time.
     pub(crate) must_restart_deadlines: bool,

@@ -29,8 +29,8 @@ use crate::storage::{
 const MESSAGES_LEN_MAX: usize = 16 * 1024;
 /// When the oldest young bundle reaches this age, apply files the bundles that are at least half as old.
 const YOUNG_MS: u64 = 2_000;
-/// About how many owed rows one entry writes when it files bundles because of their age. Many are written
-/// together, because sorted rows are cheaper to write. An entry that has added more terminals than this to
+/// The approximate limit on the owed rows that one entry writes when it files bundles because of their age. Many are
+/// written together, because sorted rows are cheaper to write. An entry that has added more terminals than this to
 /// bundles may write as many rows as it added.
 const FILED_ROWS_MAX: usize = 8 * 1024;
 /// The most young bundles. Beyond this number, the oldest are filed whatever their age. This many full
@@ -46,7 +46,8 @@ const CHANGED_ROWS_MAX: usize = 2 * 1024;
 
 pub(super) struct Bundles<'a> {
     young: &'a Young,
-    /// The bundles that this transaction has created, changed or read from the database, by their first id.
+    /// The bundles that this transaction has created, read from the database or taken from `young` for a change, by
+    /// their first id.
     held: RefCell<BTreeMap<PushId, LoadedBundle>>,
     /// The first ids of the bundles in `held` that differ from their rows.
     unwritten: Vec<PushId>,
@@ -54,7 +55,8 @@ pub(super) struct Bundles<'a> {
     created: Vec<PushId>,
     /// The messages of the newest bundle in `created`, as long as that bundle is open for more pushes.
     open: Option<BundledMessages>,
-    /// An index by terminal of the pending pushes in `created`, built on demand, and the last push id that it covers.
+    /// An index by terminal of the pushes in `created`, and the last push id that it covers. Pending pushes are added
+    /// on demand, and stay in the index when they settle.
     created_pending: RefCell<(PendingIndex, PushId)>,
     /// The sum of the audience sizes of the pushes that the current entry has added to bundles.
     accepted: usize,

@@ -25,7 +25,7 @@ use crate::storage::{
 /// About one in this many changes to a set writes the whole set instead of a merge operand, so that a read
 /// has few operands to merge. Debug builds use a small value, so that tests cover both paths.
 ///
-/// `settle_unread` does not have the whole set, so it always writes an operand.
+/// If the transaction has not loaded the set's block, it always writes an operand.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
 /// The changes that `settle_unread` has made to each block, in order: a state and the terminals that moved to it.
