@@ -1,4 +1,4 @@
-//! Reads the queues of work that becomes due with time. From level 9, the queues are also indexed by app. The
+//! Reads the queues of work that becomes due with time. From level 9, most queues are also indexed by app. The
 //! apps can then take turns, so that one app with much due work does not delay the others.
 
 use std::collections::BTreeSet;
@@ -232,7 +232,7 @@ pub(crate) fn index_step(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreE
     Ok(None)
 }
 
-/// Returns the app of an item, or `None` if the item's push or terminal is gone or the queue is not indexed by app.
+/// Returns the app of an item, or `None` if the item's push or terminal is gone. Always `None` for `Queue::Token`.
 pub(crate) fn owner(tables: &impl Read, queue: Queue, key: &[u8]) -> Result<Option<AppId>, StoreError> {
     let of_push = |push: Option<PushId>| {
         let found = push.map(|push| tables.find_push(push)).transpose()?.flatten();

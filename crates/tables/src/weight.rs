@@ -2,7 +2,7 @@
 //! methods of `Tables` add estimates from the stored data.
 //!
 //! The proposer limits the weight of a log entry. Work beyond the weight depends on the stored data, and must be
-//! charged to the entry's budget and deferred. Debug builds check that for every entry.
+//! charged to the entry's budget and deferred. From level 9, debug builds check that for every entry.
 
 use cluster_proto::{
     AppId, Audience, Outcome, TerminalSet,
@@ -20,8 +20,8 @@ use cluster_proto::{
 
 use crate::{Tables, backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS, terminal::connected};
 
-/// The maximum weight of a log entry. The proposer adds no further call to an entry that would exceed it, but a single
-/// heavier call gets an entry of its own.
+/// The maximum weight of a log entry. The proposer adds no further proposal to an entry that would exceed it, but a
+/// single heavier proposal gets an entry of its own.
 pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
 
 /// The weight of a command that changes a few rows.
@@ -100,8 +100,8 @@ impl Tables {
     }
 }
 
-/// Returns the weight of a command. The match has no wildcard arm, so that every new command must be given a
-/// weight.
+/// Returns the weight of a command. The match has no wildcard arm, so that every new variant of `CommandBody` must be
+/// given a weight.
 #[expect(clippy::too_many_lines, reason = "one exhaustive table of all commands")]
 pub fn weight(body: &CommandBody) -> u64 {
     use CommandBody as Body;
@@ -133,7 +133,7 @@ pub fn weight(body: &CommandBody) -> u64 {
             bundle.pushes.heads().enumerate().map(of_push).sum()
         }
         Body::RecordReceipts { items, steps } => {
-            // A `NotWritten` receipt completes a withdrawal, so apply also reads the reason for the withdrawal and
+            // A `NotWritten` receipt may complete a withdrawal. Apply then also reads the reason for the withdrawal and
             // whether another connection wrote the push.
             let withdrawals = items.iter().filter(|item| item.outcome == Outcome::NotWritten).count() as u64;
             items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + (withdrawals + len(steps)) * SMALL

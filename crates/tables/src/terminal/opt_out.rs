@@ -57,7 +57,7 @@ impl Tables {
         })
     }
 
-    /// Returns whether the general list has an alias, and the categories whose lists have it.
+    /// Returns whether the general list has `alias`, and the categories whose lists have it.
     pub fn opt_outs_of_user(&self, app: AppId, alias: &str) -> (bool, BTreeSet<String>) {
         self.query(|view| Ok((has_alias(view, app, alias)?, categories::of_alias(view, app, alias)?)))
     }
@@ -110,7 +110,7 @@ pub(crate) fn of_push(
     on_either_list(tables, app, category.as_deref(), terminals)
 }
 
-/// Returns whether the general list has any spelling of an alias.
+/// Returns whether the general list has any spelling of `alias`.
 pub(crate) fn has_alias(tables: &impl Read, app: AppId, alias: &str) -> Result<bool, StoreError> {
     if !is_used(tables, app)? {
         return Ok(false);
@@ -350,7 +350,7 @@ pub(crate) fn index_step(
     Ok(None)
 }
 
-/// Returns the registered terminals that have an id or alias.
+/// Returns the registered terminals whose id or alias is `name`.
 fn named(txn: &Txn<'_>, app: AppId, name: &OptOut) -> Result<RoaringBitmap, StoreError> {
     match name {
         OptOut::Terminal(id) => {
@@ -385,7 +385,7 @@ fn with_spellings(txn: &Txn<'_>, app: AppId, names: &[OptOut]) -> Result<Vec<Opt
     Ok(all)
 }
 
-/// Returns the terminals that have an alias, in any spelling.
+/// Returns the terminals that have `alias`, in any spelling.
 fn aliased(txn: &Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
     let parts = attributes::aliased(txn, app, &spellings::computed(txn, alias))?;
     Ok(parts.into_values().fold(spellings::mixed_terminals(txn, app, alias)?, |all, part| all | part))

@@ -105,8 +105,9 @@ pub(crate) fn prove(txn: &mut Txn<'_>, app: AppId, ids: &[TerminalId]) -> Result
     Ok(Applied::Done)
 }
 
-/// Replaces or removes a terminal's owner at an operator's request. If the previous owner may no longer log in, also
-/// removes the wake address and the inbox secret, so that the device can neither be woken nor read the inbox.
+/// Replaces or removes a terminal's owner at an operator's request. Unless the owner stays the same or the id becomes
+/// shared, also removes the wake address and the inbox secret, so that the previous device can neither be woken nor
+/// read the inbox.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     app: AppId,

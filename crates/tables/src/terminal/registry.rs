@@ -28,7 +28,7 @@ use crate::{
 /// frame.
 const ATTRIBUTES_PER_EFFECT_MAX: usize = 128;
 
-/// A terminal with a registered or temporary number.
+/// A terminal with a registered or temporary number, or a share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TerminalRecord {
     pub no: TerminalNo,
@@ -221,7 +221,8 @@ pub(crate) fn clear_alias(
     Ok(Applied::LastPush(txn.push_id(txn.head.last_push)))
 }
 
-/// Records that a user has left a terminal, which ends that user's wakes and fallbacks there.
+/// Records that a user has left a terminal, which ends that user's fallbacks there. Also removes the wake address and
+/// the inbox secret, unless the address is native.
 fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if txn.agreed.has_fallbacks && txn.get(&keys::terminal(no))?.is_some() {
         let commands = txn.head.commands;

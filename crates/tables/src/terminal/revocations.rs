@@ -32,13 +32,13 @@ impl Tables {
         self.query(|view| revoked_until(view, app, id))
     }
 
-    /// Returns whether a change of user has ever revoked credentials in this app.
+    /// Returns whether a sign-in or sign-out has ever revoked credentials in this app.
     pub fn has_sign_outs(&self, app: AppId) -> bool {
         self.query(|view| Ok(view.get(&keys::has_sign_outs(app))?.is_some()))
     }
 
-    /// Returns whether a revoked credential that was issued at `issued_at` is revoked only by sign-outs, and not by a
-    /// revocation of the terminal or its app.
+    /// Returns whether a revoked credential that was issued at `issued_at` is revoked only by sign-ins or sign-outs,
+    /// and not by a revocation of the terminal or its app.
     pub fn is_only_signed_out(&self, app: AppId, id: &TerminalId, issued_at: u64) -> bool {
         let Some(no) = self.terminal_no(app, id) else { return false };
         self.query(|view| {

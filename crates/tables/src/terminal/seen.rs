@@ -1,4 +1,5 @@
-//! Records which registered terminals were connected on which day, as sets by day and block for all apps.
+//! Records which registered terminals were *seen* on which day: they were connected, used their inbox or were
+//! registered then. The sets are stored by day and block, for all apps together.
 //!
 //! Days are UTC days since the epoch. The number of a deleted terminal may stay in a set without harm: it is never
 //! assigned again, and readers consider only registered terminals.
@@ -26,8 +27,8 @@ const FORGOTTEN_AT_ONCE_MAX: usize = 256;
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 impl Tables {
-    /// Returns the last day on which each of these terminals was connected or registered, in UTC days since the epoch.
-    /// Omits terminals not seen in the [`cluster_proto::limits::SEEN_DAYS_MAX`] days before `now_ms`.
+    /// Returns the last day on which each of these terminals was seen, in UTC days since the epoch. Omits terminals not
+    /// seen in the [`cluster_proto::limits::SEEN_DAYS_MAX`] days before the log time `now_ms`.
     pub fn last_seen(&self, terminals: &TerminalSet, now_ms: u64) -> BTreeMap<TerminalNo, u32> {
         let now_ms = self.true_ms(now_ms);
         self.query_snapshot(|tables| last(tables, now_ms, &terminals.bitmap()))
@@ -60,7 +61,7 @@ pub(super) fn registered(txn: &mut Txn<'_>, block: u16, nos: &RoaringBitmap) -> 
     Ok(())
 }
 
-/// Records that terminals were connected on `day`, and removes some outdated sets. Ignores a day that is outdated or
+/// Records that terminals were seen on `day`, and removes some outdated sets. Ignores a day that is outdated or
 /// later than tomorrow. Tomorrow is accepted because the leader's clock may be slightly ahead of the entry's time.
 pub(crate) fn record(txn: &mut Txn<'_>, day: u32, terminals: &TerminalSet) -> Result<Applied, StoreError> {
     if (first_day(txn.true_ms())..=day_of(txn.true_ms()).saturating_add(1)).contains(&day) {

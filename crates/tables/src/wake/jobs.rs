@@ -1,8 +1,8 @@
 //! The queue of *jobs*, the pushes and waves whose terminals have to be woken, and the *claims* that the leader logs
 //! before it tries to wake a terminal.
 //!
-//! A job stores no progress. Every pending terminal without a recorded result (a `Mark`) is still to be woken, so a new
-//! leader repeats exactly the attempts whose results were not recorded.
+//! A job stores no progress. The remaining work follows from the push's pending terminals and their recorded results
+//! (each a `Mark`), so a new leader repeats the attempts whose results were not recorded.
 
 use cluster_proto::{
     AppId, PushId, State, TerminalSet,

@@ -100,7 +100,7 @@ pub fn login(app: AppId, id: &str, user: &str, registration: Registration) -> Lo
     LoginChange::Admit { login: Box::new(login) }
 }
 
-/// Returns a command about owners or step options. Successive turns cycle through the kinds.
+/// Returns a command about owners or step options, or a `Resubscribe`. Successive turns cycle through the kinds.
 pub(super) fn owners(turn: u64) -> CommandBody {
     let (app, name) = (AppId(1 + (turn / 7 % 2) as u32), (turn % 3).to_string());
     let id = TerminalId::new(format!("t{name}")).unwrap();

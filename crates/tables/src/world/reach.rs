@@ -93,8 +93,7 @@ pub fn bridge_of_level_8(turn: u64) -> CommandBody {
     })
 }
 
-/// Returns a command that records the last connection and the last refused CONNECT of some terminals, registered or
-/// not.
+/// Returns a command that records the last connection and the last refused CONNECT of the terminal numbers 1 to 8.
 pub fn connections(turn: u64) -> CommandBody {
     use cluster_proto::{
         Epoch, Incarnation, NodeId,

@@ -26,7 +26,7 @@ pub struct Store {
     pub machine: StateMachine,
     pub at_ms: u64,
     pub log: Vec<Entry>,
-    /// The hints of the last entry.
+    /// The hints of the last entry with commands, and of any blank entries after it.
     pub effects: Vec<Effect>,
     seqs: BTreeMap<(NodeId, Incarnation, Lane), u64>,
     /// Declared last so that it is dropped last: closing a database whose files are gone takes a second.

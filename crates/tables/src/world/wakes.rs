@@ -80,8 +80,8 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
     })
 }
 
-/// Returns a level 9 command about native addresses, buttons or wake webhooks. Successive values of `turn` cycle
-/// through the kinds.
+/// Returns a level 9 command about native addresses, buttons, wake webhooks or waking by default. Successive values of
+/// `turn` cycle through the kinds.
 pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
     let (app, round) = (AppId::DEFAULT, turn / 5);
     let push = tables.wake_jobs(app, PushId(0), 1_000).last().map_or(PushId(1), |job| job.id);

@@ -43,7 +43,8 @@ pub(crate) fn take(
     for key in txn.keys(&keys::all_abandoned(app, hash(alias)), limit)? {
         let no = keys::no_of(&key).ok_or_else(|| StoreError::damaged("abandoned terminal", &key))?;
         txn.delete(key);
-        // The row stays, so that an earlier user does not count as the last one.
+        // Keep an `abandoned_by` row that names nobody. Without it, an erasure would consult the history, and could
+        // take an earlier user for the last one.
         txn.put(keys::abandoned_by(no), &0_u64);
         terminals.push(no);
     }

@@ -14,7 +14,7 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The entry of a terminal that has no alias, is deleted, or belongs to another app.
+/// The entry of a terminal that has no alias, is not indexed yet, is deleted, or belongs to another app.
 pub(crate) const NO_USER: u32 = 0;
 
 /// `persons` sets this bit in the number of a terminal without an alias. The result stands in for a user
