@@ -47,8 +47,8 @@ const DELETED_PASSED_MAX: u64 = 256;
 pub(crate) struct Db {
     pub(super) rocks: DB,
     pub(crate) directory: PathBuf,
-    /// The first row of each queue, so that scans skip the tombstones before it. Scans and commits both
-    /// update this, but the view's lock keeps them from running at the same time.
+    /// For each queue (see `keys::queue_of`), where scans may start, so that they skip the tombstones at its front.
+    /// Scans and commits both update this, but the view's lock keeps them from running at the same time.
     pub(super) scan_starts: Mutex<ScanStarts>,
 }
 

@@ -54,25 +54,25 @@ pub enum OpenError {
     Store(#[from] StoreError),
 }
 
-/// The database failed or holds invalid data. Apply cannot continue, so the process must exit. After a restart, the
+/// The database failed or holds invalid data. If apply gets this error, the process must exit. After a restart, the
 /// Raft log replays what was not flushed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// RocksDB returned an error.
     #[error("RocksDB: {0}")]
     Rocks(String),
-    /// A stored value cannot be decoded.
+    /// A stored key or value cannot be decoded, or a row that must exist is missing.
     #[error("a stored value is damaged and cannot be decoded ({what}, key {key})")]
     Damaged {
         /// The kind of value.
         what: &'static str,
-        /// The value's key, in hexadecimal.
+        /// The row's key, in hexadecimal.
         key: String,
     },
 }
 
 impl OpenError {
-    /// Returns whether the files are damaged or missing, so that rebuilding the tables from the log would help.
+    /// Returns whether the files are damaged or missing, so that rebuilding the tables would help.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Store(StoreError::Damaged { .. }) => true,

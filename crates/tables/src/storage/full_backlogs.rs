@@ -111,7 +111,7 @@ pub(super) struct FullBacklogs {
 
 #[derive(Debug, Default)]
 struct OfApp {
-    /// The backlogs of individual consumers. The one that was full most recently comes last.
+    /// The backlogs of individual consumers, ordered by the last transaction that found each of them full.
     named: VecDeque<FullBacklog>,
     others: Option<FullBacklog>,
 }

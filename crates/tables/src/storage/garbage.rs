@@ -20,7 +20,7 @@ pub(crate) type KeyRange = (Option<Vec<u8>>, Option<Vec<u8>>);
 pub(crate) struct Usage {
     /// Bytes of the table files, and of the blobs that they refer to.
     pub(crate) bytes: u64,
-    /// Rows in those files, including those that were deleted or overwritten later.
+    /// An estimate of the rows in those files, including those that were deleted or overwritten later.
     pub(crate) values: u64,
     /// Tombstones in the files and in the active memtable.
     pub(crate) deletions: u64,

@@ -14,8 +14,8 @@ pub(crate) enum ShareChange {
     Removed(TerminalNo),
 }
 
-/// All committed shares. Every QoS 0 message between edges is matched against this index. It fits in memory because it
-/// omits the shares' members, which are far more numerous.
+/// All committed shares, kept in memory because relayed QoS 0 messages are matched against them. The shares' members
+/// are left out, because they are far more numerous.
 #[derive(Debug, Default)]
 pub(crate) struct ShareIndex {
     rows: BTreeMap<TerminalNo, ShareRow>,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use cluster_proto::AppId;
 use fabric_core::subscriptions::FilterTree;
 
-/// The non-shared wildcard filters that have a subscriber, by app.
+/// The wildcard filters that have a subscriber, by app. A share counts as a subscriber of its filter.
 #[derive(Debug, Default)]
 pub(crate) struct Wildcards {
     apps: BTreeMap<AppId, FilterTree<Arc<str>>>,

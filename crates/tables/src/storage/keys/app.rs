@@ -14,7 +14,7 @@ pub(crate) fn apps() -> Key {
     Builder::new(tag::APP).done()
 }
 
-/// app → its number of terminals and its stored bytes.
+/// app → its number of registered terminals, and the bytes of its pushes' messages.
 pub(crate) fn app_count(app: AppId) -> Key {
     Builder::new(tag::APP_COUNT).u32(app.0).done()
 }

@@ -51,7 +51,8 @@ pub(crate) fn may_be_opt_out_index(key: &[u8]) -> bool {
     matches!(key.first(), Some(&(tag::OPTED_OUT | tag::CATEGORY)))
 }
 
-/// (app, block) → the registered terminals that the opt-out list matches.
+/// (app, block) → the registered terminals that the opt-out list matches. After an opt-in, deferred work may have yet
+/// to remove some terminals.
 pub(crate) fn opted_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::OPTED_OUT).u32(app.0).u16(block).done()
 }

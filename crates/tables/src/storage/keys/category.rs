@@ -45,12 +45,14 @@ pub(crate) fn categories_of_name(app: AppId, name: &OptOut) -> Key {
     opt_out_in(Builder(categories(app)).u8(BY_NAME).done(), name)
 }
 
-/// (app, terminal) → the categories whose opt-out lists have the terminal's id or alias.
+/// (app, terminal) → the categories whose opt-out lists have the terminal's id or alias. Deferred work may have yet to
+/// update the row.
 pub(crate) fn categories_of_terminal(app: AppId, no: TerminalNo) -> Key {
     Builder(categories(app)).u8(BY_TERMINAL).u32(no.0).done()
 }
 
-/// (app, category, block) → the registered terminals that the category's opt-out list matches.
+/// (app, category, block) → the registered terminals that the category's opt-out list matches. Deferred work may have
+/// yet to update the row.
 pub(crate) fn out_of_category(app: AppId, category: &str, block: u16) -> Key {
     Builder(categories(app)).u8(INDEX).text(category).u16(block).done()
 }

@@ -42,7 +42,8 @@ pub(crate) fn cluster_id() -> Key {
     Builder::new(tag::CLUSTER_ID).done()
 }
 
-/// The id of the original cluster, from which this one descends through restores or recoveries.
+/// The id of the original cluster, from which this one descends through restores or recoveries. A rehearsal gets a new
+/// origin instead.
 pub(crate) fn origin() -> Key {
     Builder::new(tag::ORIGIN).done()
 }
@@ -52,7 +53,7 @@ pub(crate) fn restoration() -> Key {
     Builder::new(tag::RESTORATION).done()
 }
 
-/// The periods that were lost in restores and recoveries.
+/// The most recent periods whose data was lost.
 pub(crate) fn gaps() -> Key {
     Builder::new(tag::GAPS).done()
 }
@@ -129,7 +130,7 @@ pub(crate) fn publish_ttl() -> Key {
     Builder::new(tag::PUBLISH_TTL).u8(0).done()
 }
 
-/// Present if an operator has set `ttl-default`.
+/// Present if an operator has set `ttl-default` at level 8 or later.
 pub(crate) fn ttl_default_is_set() -> Key {
     Builder::new(tag::PUBLISH_TTL).u8(1).done()
 }

@@ -53,13 +53,14 @@ pub(crate) fn signing_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(1).u32(app.0).u16(block).done()
 }
 
-/// (app, block) → the terminals that were connected when they were deleted or their session ended, until the deferred
-/// work has settled their pushes.
+/// (app, block) → the terminals and shares that may still have been connected at a deletion or session end whose
+/// cut-off is deferred.
 pub(crate) fn open_endings(app: AppId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(6).u32(app.0).u16(block).done()
 }
 
-/// terminal → how many pushes its last sign-out has settled so far, if that sign-out was deferred.
+/// terminal → how many pushes its last sign-out has settled so far, if that sign-out was deferred. Sign-outs of several
+/// terminals at once are not counted.
 pub(crate) fn settled_by_deferred_sign_out(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(2).u32(no.0).done()
 }

@@ -9,7 +9,7 @@ pub(crate) fn has_enough() -> Key {
     Builder::new(tag::ENOUGH).done()
 }
 
-/// push → its option `enough`: what one of a user's terminals must report, so that the others no longer need the push.
+/// push → its option `enough`: what one of a user's terminals must do, so that the others no longer need the push.
 pub(crate) fn enough(push: PushId) -> Key {
     Builder(has_enough()).u64(push.0).done()
 }
@@ -25,7 +25,7 @@ pub(crate) fn taken_back_of(push: PushId) -> Key {
 }
 
 /// (push, state) → the pending terminals to which delivery has been stopped. They will settle in this state, unless
-/// they have received the push already.
+/// they may have received the push already.
 pub(crate) fn taken_back(push: PushId, state: State) -> Key {
     Builder(taken_back_of(push)).u8(state.code()).done()
 }

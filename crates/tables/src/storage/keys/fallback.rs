@@ -157,23 +157,23 @@ pub(crate) fn fallback_per_user(push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(7).u64(push.0).done()
 }
 
-/// (push, ordinal) → one page of the list of users in the audience of a push whose fallback is per user.
+/// (push, ordinal) → one page of the aliases that the push's audience names, if its fallback is per user.
 pub(crate) fn named_users(push: PushId, ordinal: u32) -> Key {
     Builder(fallback_per_user(push)).u32(ordinal).done()
 }
 
-/// (app, collapse key, row, push) → hashes of users in the audience of a push whose fallback is per user.
-/// `row` is one user's hash or, if the push has many users, the number of a bucket of hashes.
+/// (app, collapse key, row, push) → hashes of the aliases that the push's audience names, if its fallback is per user.
+/// `row` is one alias's hash or, if the push names many, the number of a bucket of hashes.
 pub(crate) fn keyed_name(app: AppId, key: &str, row: u64, push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(8).u32(app.0).text(key).u64(row).u64(push.0).done()
 }
 
-/// Exists once any terminal or app has had quiet hours.
+/// Exists once any app, user or terminal has had quiet hours.
 pub(crate) fn has_quiet_hours() -> Key {
     Builder::new(tag::QUIET_HOURS).done()
 }
 
-/// Exists once this app or any of its terminals has had quiet hours.
+/// Exists once this app, or any of its users or terminals, has had quiet hours.
 pub(crate) fn app_has_quiet_hours(app: AppId) -> Key {
     Builder(has_quiet_hours()).u32(app.0).done()
 }

@@ -1,10 +1,10 @@
-//! Keys for pushes with translations or a local time, and for the terminals in their waves.
+//! Keys for localized pushes, and for the terminals in their waves.
 
 use cluster_proto::{PushId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
-/// (push, index) → a translation.
+/// (push, index) → a translation, or the text of a variant.
 pub(crate) fn translation(push: PushId, text: u8) -> Key {
     Builder::new(tag::TRANSLATION).u64(push.0).u8(text).done()
 }

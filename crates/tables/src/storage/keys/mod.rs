@@ -60,7 +60,7 @@ pub(crate) enum Family {
     Owed,
     /// The bitmaps of broad pushes. This is the only family with a merge operator.
     Sets,
-    /// The index of retained messages, without their payloads.
+    /// The index of retained messages, without their payloads. Also some small rows about pushes and timers.
     Retained,
     /// Receipt and event streams, webhooks, the audit log, logins, and everything else with a tag of 0x80 or higher.
     Receipts,

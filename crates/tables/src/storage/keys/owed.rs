@@ -32,8 +32,8 @@ pub(crate) fn owed_by(urgent: bool, no: TerminalNo) -> Key {
     Builder(owed_all(no)).u8(lot(urgent, false)).done()
 }
 
-/// (terminal, push): a broad push is pending for the terminal. Used instead of the block's row once few terminals of
-/// the block are pending. If the terminal is in a wave, `push` is the wave's id.
+/// (terminal, push): a broad push is pending for the terminal, unless `stale_owed` lists the terminal. Used instead of
+/// the block's row once few terminals of the block are pending. If the terminal is in a wave, `push` is the wave's id.
 pub(crate) fn owed_broad(urgent: bool, no: TerminalNo, push: PushId) -> Key {
     of_terminal(no, lot(urgent, true), push)
 }

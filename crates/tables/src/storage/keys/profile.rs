@@ -32,14 +32,16 @@ pub(crate) fn all_profile_defaults() -> Key {
     Builder::new(tag::PROFILE).u8(DEFAULTS).done()
 }
 
-/// (app, field, block, value) → the terminals with that value. An empty `value` gives the prefix of the block.
+/// (app, field, block, value) → the terminals with that value. A terminal is also listed under the more general forms
+/// of its language tag. An empty `value` gives the prefix of the block.
 pub(crate) fn profile_index(app: AppId, field: ProfileField, block: u16, value: &[u8]) -> Key {
     let mut key = Builder::new(tag::PROFILE).u8(INDEX).u32(app.0).u8(field as u8).u16(block).done();
     key.extend(value);
     key
 }
 
-/// (app, field, value) → the number of [`profile_index`] rows with that value. An empty `value` gives the prefix.
+/// (app, field, value) → the number of [`profile_index`] rows with that value. Languages are not counted. An empty
+/// `value` gives the prefix.
 pub(crate) fn profile_value(app: AppId, field: ProfileField, value: &[u8]) -> Key {
     let mut key = Builder::new(tag::PROFILE).u8(COUNT).u32(app.0).u8(field as u8).done();
     key.extend(value);

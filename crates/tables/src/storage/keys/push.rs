@@ -9,7 +9,7 @@ pub(crate) fn push(push: PushId) -> Key {
     Builder::new(tag::PUSH).u64(push.0).done()
 }
 
-/// The first push id of the oldest bundle that has no owed rows yet. Absent if there is no such bundle.
+/// The first push id of the oldest young bundle. Absent if there is none.
 pub(crate) fn first_young() -> Key {
     Builder::new(tag::FIRST_YOUNG).done()
 }
@@ -128,7 +128,7 @@ pub(crate) fn release_held(push: PushId) -> Key {
     release_due(u64::MAX, push)
 }
 
-/// The prefix of all waiting releases, earliest first.
+/// The prefix of all `release_due` keys, earliest first.
 pub(crate) fn releases_due() -> Key {
     Builder::new(tag::RELEASE_DUE).done()
 }
@@ -204,8 +204,8 @@ pub(crate) fn first_of_level_9() -> Key {
     Builder::new(tag::SPAN).done()
 }
 
-/// (broad push, target / 512) → the terminals and shares that have a [`handed_out`] key for the push. Every
-/// delivery rewrites its row, so a row covers only 512 numbers instead of a block.
+/// (broad push, target / 512) → the terminals and shares that have a [`handed_out`] key for the push. Each change
+/// rewrites the whole row, so a row covers only 512 numbers instead of a block.
 pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
     Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
 }
@@ -220,7 +220,7 @@ pub(crate) fn lost_in_block(block: u16) -> Key {
     Builder(written_upto()).u16(block).done()
 }
 
-/// (block, push) → the terminals that have lost a connection, to which an edge may have written any push up
+/// (block, push) → the terminals and shares that have lost a connection, to which an edge may have written any push up
 /// to this id.
 pub(crate) fn lost_connections(block: u16, upto: PushId) -> Key {
     Builder(lost_in_block(block)).u64(upto.0).done()
@@ -242,7 +242,7 @@ pub(crate) fn handed_out_target_of(key: &[u8]) -> Option<TerminalNo> {
     key.get(9..)?.first_chunk().map(|bytes| TerminalNo(u32::from_be_bytes(*bytes)))
 }
 
-/// Returns the session's number in a [`handed_out`] key.
+/// Returns the session's terminal in a [`handed_out`] key.
 pub(crate) fn handed_out_no_of(key: &[u8]) -> Option<TerminalNo> {
     key.get(13..)?.first_chunk().map(|bytes| TerminalNo(u32::from_be_bytes(*bytes)))
 }
