@@ -112,8 +112,8 @@ impl Index {
     }
 }
 
-/// Writes the sets and owed rows of a new push, and returns its terminal counts by state code. Throughout this module,
-/// `value` is the value to store in the push's owed rows.
+/// Writes the sets and owed rows of a push's audience, and returns its terminal counts by state code. Throughout this
+/// module, `value` is the value to store in the push's owed rows.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     index: Index,

@@ -19,7 +19,7 @@ use crate::{
 
 /// The most pushes that one call examines.
 const PUSHES_MAX: usize = 250_000;
-/// The most distinct labels that one call looks up.
+/// A call stops scanning pushes once it has looked up this many distinct labels.
 const LABELS_MAX: usize = 10_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

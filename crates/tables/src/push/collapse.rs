@@ -47,8 +47,8 @@ use crate::{
 pub struct ToCollapse {
     /// Each older push, with its pending terminals for which the newer push replaces it.
     pub replaced: Vec<(PushId, TerminalSet)>,
-    /// The number of terminals to which the newer push had been released when this search began. Apply
-    /// ignores the page if another wave has been released since.
+    /// The number of terminals in the newer push's waves when this search began, or 0 if it has no waves. Apply ignores
+    /// the page if another wave has been released since.
     pub released: u64,
     /// The index position after which the next page begins, or `None` if this is the last page.
     pub next: Option<(TerminalNo, PushId)>,
@@ -72,13 +72,13 @@ impl Tables {
         self.query(|view| collapsing(view, after, limit))
     }
 
-    /// Returns the terminals for which a push is replaced, but still pending because it is in flight.
+    /// Returns the terminals for which a push is replaced, but still pending because it may be in flight.
     pub fn collapsing(&self, push: PushId) -> TerminalSet {
         self.query_push(push, |view, push| Ok(TerminalSet::from(push.replaced(view)?))).unwrap_or_default()
     }
 }
 
-/// Replaces older `pushes` with `by`. Each of them comes with the terminals that have it in flight. `released` and
+/// Replaces older `pushes` with `by`. Each of them comes with the terminals that may have it in flight. `released` and
 /// `next` are those of the `ToCollapse` from which the leader built the command.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
@@ -162,7 +162,7 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
         tables.scan(&begin, keys::prefix_end(&prefix), &mut |row, _| {
             let (no, push) =
                 keys::collapse_key_of(row).ok_or_else(|| StoreError::damaged("collapse key", row))?;
-            // An unreleased broad push cannot be replaced, so it counts as only one row. Otherwise a long
+            // From level 9, an unreleased broad push cannot be replaced, so it counts as only one row. Otherwise a long
             // series of scheduled pushes would need one command for each of them.
             let is_broad = no == BROAD && !(newer.follows_release && is_unreleased(tables, push)?);
             if newer.may_replace(push) && (is_broad || receivers.contains(no.0)) {

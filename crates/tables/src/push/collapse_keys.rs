@@ -54,7 +54,8 @@ pub(super) fn mark(
     Ok(found)
 }
 
-/// Restarts the leader's search for the older pushes that `push` replaces. Must be called for each new wave.
+/// Restarts the leader's search for the older pushes that `push` replaces. Must be called for each new wave of a push
+/// with a collapse key.
 pub(super) fn mark_again(txn: &mut Txn<'_>, push: PushId, released: u64) {
     txn.put(keys::collapse(push), &CollapseRow { after: None, released });
 }

@@ -22,14 +22,16 @@ impl Tables {
         self.message_within(push, usize::MAX)
     }
 
-    /// Like [`Self::message`], but returns `None` without reading the message if it exceeds `size_max`.
+    /// Like [`Self::message`], but returns `None` without reading the message if the push's size, which includes all
+    /// its texts, exceeds `size_max`.
     pub fn message_within(&self, push: PushId, size_max: usize) -> Option<Message> {
         let fits = |push: &PushSets| push.row.size <= size_max as u64;
         self.query_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
     }
 
     /// Examines the next `limit` pushes and waves in `after+1..=upto`, for a dispatcher that has missed hints (I7).
-    /// Returns those that are neither settled nor withdrawn, and the id up to which the range was examined.
+    /// Returns those that are neither settled nor withdrawn, and the id up to which the range was examined. A push with
+    /// a plan is returned only as its waves.
     pub fn accepted_after(
         &self,
         after: PushId,
@@ -86,7 +88,8 @@ impl Tables {
         .unwrap_or_default()
     }
 
-    /// Returns whether quiet hours apply to a push or wave, which they do if it is from a back-end and not urgent.
+    /// Returns whether quiet hours apply to a push or wave, which they do if it is from a back-end and not urgent. They
+    /// do not apply to a topic push that was accepted below level 8.
     pub fn obeys_quiet_hours(&self, push: PushId) -> bool {
         self.query_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
     }
@@ -111,7 +114,7 @@ impl Tables {
 }
 
 /// Examines the next `limit` pushes and waves in `after+1..=upto`. Returns the ascending ids of those that are neither
-/// settled nor withdrawn, and the id up to which the range was examined.
+/// settled nor withdrawn, and the id up to which the range was examined. Omits the own id of a push with a plan.
 fn dispatched(
     view: &View,
     after: PushId,

@@ -8,6 +8,9 @@
 //! | from 4 | is refused | is stored |
 //! | from 5 | | is dropped |
 //!
+//! The middle column does not apply to wills, now-or-never pushes, pushes with a late audience, or subscribers with
+//! only QoS 0. A back-end's call may be refused, but is not delayed.
+//!
 //! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The range from
 //! 4 to 5 leaves room for wills, which cannot be refused. The refusal is what guarantees that no acknowledged message
 //! is dropped. The delay is only advice to the edge, and is lost if the edge's link breaks.

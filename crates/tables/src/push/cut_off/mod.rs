@@ -4,7 +4,7 @@
 //! A [`CutOff`] is settled at once as far as the entry's budget allows ([`sweep`]), and the rest is deferred. Until the
 //! deferred work is done, the pushes count as pending, but the cut-off is already in effect in two ways.
 //!
-//! First, the terminal's backlog cannot be read, so a new connection or an inbox gets nothing. Second, after
+//! First, the terminal cannot pull its backlog, so a new connection or an inbox gets nothing. Second, after
 //! a sign-out, other code calls [`sign_outs`] before it acts on one of the pushes for that terminal. This
 //! applies to settling or releasing the push, to waking the terminal, and to audiences such as `pending:P`.
 //!
@@ -61,7 +61,7 @@ pub(crate) fn record(
 }
 
 /// Continues the deferred cut-offs in `items`, which are consecutive in `queue`. When they are finished, adds
-/// to `freed` each terminal that has no other cut-off. Its backlog can then be read again.
+/// to `freed` each terminal that has no other cut-off. It can then pull its backlog again.
 pub(crate) fn step(
     txn: &mut Txn<'_>,
     (queue, app): (QueueId, AppId),

@@ -98,8 +98,9 @@ impl<'a> Sweep<'a> {
         self.taken.iter().copied()
     }
 
-    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. If the terminals are owed
-    /// nothing and their blocks have no owed rows of the app, the sweep finishes even without any budget.
+    /// Settles pushes from `cursor` on, and returns where to continue if the budget runs out. The sweep needs no budget
+    /// to finish if the terminals have no owed rows and no pushes in young bundles, and their blocks have no owed rows
+    /// of the app.
     pub(super) fn run(&mut self, txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
         let terminals = self.cuts.iter().map(|cut| &cut.terminals).union();
         if keys::is_owed_by_terminal(cursor) {

@@ -21,7 +21,7 @@ use crate::{
 };
 
 const PAGE_LEN: usize = 10_000;
-/// The name of the funnel row for the terminals to which a push with variants was not released. No variant can have
+/// The name of the funnel row for the terminals to which a push has assigned none of its variants. No variant can have
 /// this name.
 const UNASSIGNED: &str = "(unassigned)";
 /// The breakdown that each element of [`TotalsRow::rows`] holds.
