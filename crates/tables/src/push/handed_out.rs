@@ -1,5 +1,5 @@
-//! Indexes by push the deliveries that are *handed out*: they were written to a connection but not finished,
-//! and the persistent session will resume them.
+//! Indexes by push the deliveries that are *handed out*: they are unfinished and may have been written to a
+//! connection, and the persistent session will resume them.
 //!
 //! Such a delivery may have arrived. So if its push is recalled, expires or is replaced, the terminal settles as sent.
 //! A broad push can have millions of these deliveries, so from level 9 their targets (terminals or shares) are also

@@ -68,7 +68,7 @@ pub struct PushQuery {
 pub enum ListKind {
     From(Sender),
     Labelled,
-    /// With a start time, a pace or stages, and not fully released.
+    /// With a start time, a pace or stages, and a release that is still waiting or held.
     Scheduled,
     /// Scheduled, and held.
     Held,

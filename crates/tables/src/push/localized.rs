@@ -1,5 +1,6 @@
-//! Stores what makes a push *localized*: its translations, its variants and its local time. Each wave of such
-//! a push stores the set of its terminals.
+//! Stores the translations, variants and local time of a *localized* push. A push is also localized if it has a
+//! template, a frequency cap, or both stages and a category. Each wave of a localized push stores the set of its
+//! terminals.
 
 use cluster_proto::{
     PushId,

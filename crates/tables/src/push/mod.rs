@@ -1,7 +1,8 @@
 //! Stores pushes, their audiences, and the delivery state of each terminal.
 //!
-//! [`sets::PushSets`] represents one push, and is the only way to change its states. It builds on the two forms of an
-//! audience ([`small`], [`broad`]) and their indexes, and hides whether the push is stored in a bundle.
+//! [`sets::PushSets`] represents one push, and changes its states. It builds on the two forms of an audience
+//! ([`small`], [`broad`]) and their indexes, and hides whether the push is stored in a bundle. A fast path for
+//! receipts, `Txn::settle_young`, bypasses it.
 //!
 //! The lifecycle of a push is in [`accept`], [`release`], [`audience_filter`], [`collapse`], [`withdraw`], [`log_out`]
 //! and [`cut_off`]. The queries are in [`status`] for API callers, [`dispatch`] for the leader, [`owed`] for a

@@ -121,7 +121,7 @@ impl Tables {
         self.count_in_turns(|view, run_budget| len(view, no, limit, run_budget))
     }
 
-    /// Returns the lowest id among a terminal's pending pushes, released or not. Reads the terminal's whole backlog.
+    /// Returns the lowest id among a terminal's pending pushes, released or not. Reads all of its own owed rows.
     pub fn oldest_owed(&self, no: TerminalNo) -> Option<PushId> {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
         turns.find_map(|turn| self.query(|view| oldest(view, no, search::run_budget(turn)))).flatten()

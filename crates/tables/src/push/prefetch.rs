@@ -158,7 +158,7 @@ struct Wanted {
 }
 
 impl Wanted {
-    /// Adds the rows for a receipt, and returns its push if that was read.
+    /// Adds the owed rows for a receipt, and returns the row of its push if that was read and can be reused.
     fn add(&mut self, txn: &Txn<'_>, receipt: &Receipt) -> Result<Option<PushRow>, StoreError> {
         let &Receipt { push, outcome, ref terminals } = receipt;
         // Skip a receipt from a single terminal. It is usually for a small push, which has nothing to prefetch.
@@ -179,7 +179,8 @@ impl Wanted {
         Ok(row)
     }
 
-    /// Deletes the rows of each group of terminals whose rows all exist, and returns for each group whether they did.
+    /// Deletes the rows of each group of terminals, unless one of them is missing or is also in another group. Returns
+    /// for each group whether its rows were deleted.
     fn take(&mut self, txn: &mut Txn<'_>) -> Result<Vec<bool>, StoreError> {
         if self.rows.is_empty() {
             return Ok(Vec::new());

@@ -96,7 +96,7 @@ fn sequence(seed: u64) -> Store {
             store.apply(CommandBody::AcceptPush(push));
             store.tables.applied().last_push
         });
-        // The first push stays pending for too many terminals for them to get rows of their own.
+        // The first push stays pending for too many registered terminals for them to get rows of their own.
         for push in &pushes[1..] {
             store.receipt(*push, Outcome::Delivered, set(SLOW + 1..=REGISTERED));
         }

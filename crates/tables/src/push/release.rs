@@ -1,8 +1,8 @@
 //! Releases a push according to its plan (a schedule, a pace or stages).
 //!
-//! Such a push is stored like any other, but its owed rows are marked as held. A *wave* releases one part of the
-//! audience. It gets a push id of its own when it is released, so that id order is dispatch order. Edges deliver the
-//! push under that id, and know nothing of plans. [`PushSets::open`] finds the push by any of its ids.
+//! Such a push is stored like any other, but a terminal gets it only once it is released. A *wave* releases one part of
+//! the audience. It gets a push id of its own when it is released, so that id order is dispatch order. Edges deliver
+//! the push under that id, and know nothing of plans. [`PushSets::open`] finds the push by any of its ids.
 //!
 //! Apply computes the waves. The leader proposes that it is time to continue, and supplies the number of terminals
 //! reached if a stage depends on it.
@@ -42,7 +42,7 @@ use crate::{
 /// of one wave are released together.
 const STEP_MS: u64 = 1_000;
 
-/// If a stage has reached no terminal yet, its acknowledgement rate is checked again after this time.
+/// How long the check of a stage is postponed if the leader's count of reached terminals is 0.
 const NOBODY_REACHED_MS: u64 = 10_000;
 
 /// The estimated number of rows that are read to release a push that has waited for its user to get a terminal.
@@ -176,9 +176,9 @@ pub(super) fn due_at(due_ms: u64) -> ReleaseRow {
     ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 }
 }
 
-/// Releases a new push at once if it has waves only because of its translations, variants or frequency caps.
-/// This runs in the accepting command, so that the push keeps its order among a terminal's pushes. If the
-/// audience is too large to release in one log entry, the push stays in the release queue.
+/// Releases a new localized push at once, unless it must wait for its plan or its audience. This runs in the accepting
+/// command, so that the push keeps its order among a terminal's pushes. If the audience is too large to release in one
+/// log entry, the push stays in the release queue.
 pub(crate) fn release_if_immediate(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -310,7 +310,7 @@ pub(crate) fn advance_if_due(
     let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
     match reached {
         _ if !needs_reached_count(&sets) => advance(txn, &mut sets, Some(release.released), resolve)?,
-        // The acknowledgement rate is unknown until a released terminal connects.
+        // The acknowledgement rate cannot be judged yet, for example because no released terminal has connected.
         Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
         Some(reached) => advance(txn, &mut sets, Some(reached), resolve)?,
         None => return Ok(()),
@@ -405,8 +405,8 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, St
     Ok(waves)
 }
 
-/// Releases the next wave, and schedules the one after it. Before a stage is released, the acknowledgements
-/// so far are divided by `of` and compared with the previous stage's minimum. `None` skips that check.
+/// Runs the next step of a release, and schedules the one after it. Before a stage is released, the acknowledgements so
+/// far are divided by `of` and compared with the previous stage's minimum. `None` skips that check.
 fn advance(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
