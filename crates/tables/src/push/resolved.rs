@@ -9,7 +9,7 @@ pub(crate) struct Resolved {
     pub(crate) marked: TerminalSet,
     /// Whether the audience is all subscribers of the topic, so that best-effort subscribers receive the push too.
     pub(crate) reaches_best_effort: bool,
-    /// The terminals that the audience names by alias.
+    /// The terminals that the audience selects by alias or through `users`.
     pub(crate) personal: TerminalSet,
 }
 

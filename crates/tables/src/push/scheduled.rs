@@ -1,5 +1,5 @@
-//! The index of each app's scheduled pushes: those with a start time, a pace or stages that are not fully
-//! released.
+//! The index of each app's scheduled pushes: those with a start time, a pace or stages whose release is waiting or
+//! held.
 
 use cluster_proto::{
     Feature, PushId,

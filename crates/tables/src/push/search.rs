@@ -1,9 +1,9 @@
 //! Searches the broad pushes of a block for those that are pending for one terminal.
 //!
-//! A *run* is a series of consecutive owed rows of the block. The cache
-//! [`Runs`](crate::storage::cache::runs::Runs) knows how many pushes of a run are pending for each terminal.
-//! The search skips the runs in which none is, and adds the runs that it reads to the cache. It holds the
-//! view's lock, so it gives up after a bounded amount of work, and the caller retries.
+//! A *run* is a series of consecutive owed rows of the block. The cache [`Runs`](crate::storage::cache::runs::Runs)
+//! knows how many pushes of a run are pending for each terminal. The search skips the runs in which none is, and adds
+//! the runs that it reads to the cache. It holds the view's lock, so it gives up once it has cached a given number of
+//! runs, and the caller retries.
 
 use cluster_proto::TerminalNo;
 
@@ -103,7 +103,7 @@ impl<'a> Search<'a> {
             })?;
             all += count;
             let Some(next) = full_at.or(border).filter(|_| goes_on) else { break };
-            // Do not cache a run in which `visit` has found pushes. They are about to be delivered, which
+            // Do not cache a run in which `visit` has found pushes. They are usually about to be delivered, which
             // changes their sets.
             if (is_new || is_old) && (found.is_none() || count == 0) {
                 let run = Run::of(&read, next.clone());

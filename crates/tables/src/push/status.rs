@@ -29,11 +29,12 @@ pub struct PushRecord {
     pub options: PushOptions,
     pub audience_len: u64,
     pub withdrawn: Option<Withdrawn>,
-    /// The newest push that has replaced this one for any terminal.
+    /// The newest push that has replaced this one, wholly or in part.
     pub replaced_by: Option<PushId>,
     /// When the push settled, in log time.
     pub settled_at_ms: Option<u64>,
-    /// The progress of the release, or `None` if the push was released when it was accepted.
+    /// The progress of the release. `None` if the push was released when it was accepted, or if it has no plan and its
+    /// release is over.
     pub release: Option<ReleaseRecord>,
     pub labels: PushLabels,
     pub idempotency_key: Option<String>,

@@ -142,7 +142,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreErro
 
 /// Returns whether a push in the user's list is due and still in the release queue, for example because its release did
 /// not fit into the entry that gave the user a terminal. A newer push must then wait too, or it would overtake the
-/// older push and fail to replace it.
+/// older push and fail to replace it. Always `false` below level 9.
 fn has_unreleased(txn: &Txn<'_>, app: AppId, user: &str) -> Result<bool, StoreError> {
     for id in list(txn, app, user)?.into_iter().rev() {
         let release = PushSets::open(txn, id)?.filter(lacks_audience).and_then(|push| push.row.release);

@@ -19,8 +19,8 @@ use crate::storage::{
 /// Names one of a push's sets. Each variant's comment says what holds for the members of that set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WakeSet {
-    /// A wake attempt may have carried the message to the terminal. If the push service clearly refuses the attempt,
-    /// the terminal is removed again.
+    /// A wake attempt may have carried the message to the terminal. The terminal is removed again if the wake is not
+    /// sent after all, or the push service clearly refuses it.
     Claimed,
     /// The terminal's inbox or an earlier wake attempt may have carried the message.
     Exposed,
@@ -29,7 +29,8 @@ pub(crate) enum WakeSet {
     /// The inbox returned the push.
     Fetched,
     AcceptedBy(Service),
-    /// A newer push with the same collapse key was released to the terminal before its fallback deadline.
+    /// A newer push with the same collapse key was released to the terminal while this push had an open fallback
+    /// deadline.
     Superseded,
     /// Like [`Self::Superseded`], but this push is urgent and the newer one is not. It counts only if the
     /// terminal is outside its quiet hours at the deadline, because quiet hours delay the newer push.
@@ -44,7 +45,8 @@ pub(crate) enum WakeSet {
     Written,
     /// A service accepted the wake for the terminal's native address.
     Native,
-    /// The users that were handed over. This set holds user numbers instead of terminal numbers.
+    /// The users that were handed over, or would have been but for a holdout variant or a frequency cap. This set holds
+    /// user numbers instead of terminal numbers.
     HandedOverUsers,
     /// The users that the audience names by alias, and that were handed over without a terminal. This set holds the
     /// stand-in numbers that `fallback::names` describes.

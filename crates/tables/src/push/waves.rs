@@ -1,8 +1,8 @@
 //! Looks up the waves in which a push with a plan was released. Each wave has a push id of its own.
 //!
-//! Paced waves are ranges of terminal numbers, so finding a terminal's wave takes one lookup. Stages use the
-//! same hash slices as the audience `sample:`, so the first stage always has the same terminals. Waves by
-//! language or time zone store their [`members`].
+//! Paced waves are ranges of terminal numbers, so finding a terminal's wave takes one lookup. Stages use the same hash
+//! slices as the audience `sample:`, so the first stage always has the same terminals. The waves of a localized push
+//! store their [`members`] instead.
 
 use std::collections::BTreeMap;
 

@@ -12,8 +12,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns up to `limit` pushes that are not withdrawn and whose time to live is over at `now_ms`. `app`
-    /// must be one of [`Self::apps_due`], or `None` for all apps.
+    /// Returns up to `limit` pushes that are due to expire at `now_ms`, entirely or in some time zones. `app` must be
+    /// one of [`Self::apps_due`], or `None` for all apps.
     pub fn expiries_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<PushId> {
         self.query(|view| {
             let mut due = Vec::new();

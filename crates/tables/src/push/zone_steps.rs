@@ -1,10 +1,10 @@
 //! Decides to which terminals a push at a local time is released next. One such advance is a *step*.
 //!
 //! A *survey* finds all terminals that are in no wave yet and in whose current zone the local time has come. So a
-//! terminal that changes its zone gets the push exactly once. A survey reads the entire audience, so most steps of a
-//! paced, broad push avoid it, and read only enough blocks to fill their waves. Such a push runs a survey when a group
-//! of zones begins or ends, when a group's remaining blocks hold no more than one wave, and an hour after the last
-//! survey.
+//! terminal that changes its zone is neither overlooked nor released twice. A survey reads the entire audience, so most
+//! steps of a paced, broad push avoid it, and read only enough blocks to fill their waves. Such a push runs a survey
+//! when a group of zones begins or ends, when a group's remaining blocks hold no more than one wave, and an hour after
+//! the last survey.
 
 use cluster_proto::{
     State, TerminalNo,

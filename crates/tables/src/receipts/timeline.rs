@@ -108,7 +108,8 @@ fn read_page(
     Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
 }
 
-/// Returns how many wake outcomes, clicks and fallback hand-overs are recorded for a push. Each of them is also a receipt.
+/// Returns how many wake outcomes, clicks and fallback hand-overs are recorded for a push. Each of them is also a
+/// receipt, except the hand-over of a user without a terminal.
 fn count_marks(tables: &impl Read, push: PushId) -> Result<u64, StoreError> {
     let wakes = read::<WakePushRow>(tables, &keys::wake_push(push))?.unwrap_or_default().counts;
     let handed_over = read::<FallbackRow>(tables, &keys::fallback(push))?.map_or(0, |row| row.handed_over);

@@ -1,8 +1,8 @@
 //! Stores retained messages (MQTT section 3.3.1.3): the last message that was published with RETAIN on each topic.
 //!
-//! Retained messages have no delivery status. Each has three rows: its metadata, which scans read; the
-//! message; and an index entry by id. One that expires is also in the expiry queue, and in that queue's index
-//! by app. Reads skip expired messages, but these count towards quotas until `ExpireRetained` removes them.
+//! Retained messages have no delivery status. Each has three rows: its metadata, which scans read; the message; and an
+//! index entry by id. One that expires is also in the expiry queue, and in that queue's index by app. Reads by filter
+//! skip expired messages, but these count towards quotas until `ExpireRetained` removes them.
 //!
 //! If a QoS 0 message is relayed outside the log, its order relative to subscriptions is unknown. It then
 //! counts as retained before every subscription. A concurrent subscriber may get it twice, which is better
@@ -41,7 +41,8 @@ pub(crate) enum Live {
 }
 
 impl Tables {
-    /// Returns the retained message with this id, if it is still its topic's current one or a session has to resend it.
+    /// Returns the retained message with this id, if it is still its topic's current one, or a copy is kept for a
+    /// session's unfinished delivery.
     pub fn retained_by_id(&self, id: PushId) -> Option<RetainedMessage> {
         self.query(|view| by_id(view, id))
     }

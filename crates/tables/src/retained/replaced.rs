@@ -1,7 +1,8 @@
-//! Keeps a replaced or removed retained message while a session's unfinished delivery refers to it ([MQTT-4.4.0-1]).
+//! Keeps a replaced or cleared retained message while a session's unfinished delivery refers to it ([MQTT-4.4.0-1]).
 //!
-//! From level 9, such a delivery *pins* its message. The message is copied only if it is replaced while pinned, and the
-//! copy is deleted with the last pin. An app's copies count towards no quota, but take at most `retained_bytes_max`.
+//! From level 9, such a delivery *pins* its message. The message is copied only if a PUBLISH replaces or clears it
+//! while it is pinned, and the copy is deleted with the last pin. An app's copies count towards no quota, but take at
+//! most `retained_bytes_max`.
 
 use cluster_proto::{
     AppId, Feature, LeaderMs, Message, PushId, TerminalNo, link::RetainedMessage, rows::RetainedRow,
@@ -14,8 +15,7 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// A session's unfinished delivery of a retained message. While it is stored, it *pins* the message: a copy is kept if
-/// the message is replaced or removed.
+/// The reference from a session's unfinished delivery to its retained message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pin {
     pub(crate) id: PushId,

@@ -1,7 +1,7 @@
 //! Opens or resumes a session when a terminal connects, and detaches or ends it when the connection closes.
 //!
 //! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent. From level 9, a
-//! CONNECT does not replace a connection that has a will until that connection's end is logged.
+//! CONNECT does not replace a connection that has a will until the end of that connection, or of its edge, is logged.
 
 use cluster_proto::{
     Feature, TerminalNo,
@@ -66,8 +66,8 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
     }
 }
 
-/// Returns whether a CONNECT resumes the session of an earlier connection. It checks the expiry itself, because the
-/// leader removes an expired session only at its next tick or later.
+/// Returns whether a CONNECT resumes the session of an earlier connection. From level 9 it checks the expiry itself,
+/// because the leader removes an expired session only at its next tick or later.
 fn resumes(txn: &Txn<'_>, open: &OpenSession, row: &SessionRow) -> bool {
     let has_expired =
         txn.has(Feature::OrderedSessionEnd) && row.ends_at_ms().is_some_and(|at_ms| at_ms <= txn.now_ms());

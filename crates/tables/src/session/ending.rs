@@ -122,13 +122,13 @@ pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -
 /// The work that remains after sessions have ended: the arguments for [`retire`], and the wills to publish.
 #[derive(Default)]
 struct Ended {
-    /// The sessions that are gone, and the shares whose last members they were.
+    /// The sessions that are gone, except those of deleted terminals, and the shares that have lost their last member.
     to_retire: Vec<(AppId, TerminalNo)>,
     wills: Vec<DueWill>,
     /// Whether the sessions are ended while their connections may still be open.
     is_forced: bool,
-    /// The terminals whose connection is still open when their session ends, and the shares whose last members they
-    /// were.
+    /// The terminals that may still be connected when their session is ended by force, and the shares whose last
+    /// members they were.
     open: TerminalSet,
 }
 
@@ -189,9 +189,9 @@ fn end_one(
     if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // Record that every push of these shares so far may have been written, because this member's edge reports only
-        // later what it really wrote. If a share lost its other members before then, its pushes would otherwise settle
-        // as never sent.
+        // For the shares that still have other members, record that every push so far may have been written, because
+        // this member's edge reports only later what it really wrote. If a share lost its other members before then,
+        // its pushes would otherwise settle as never sent.
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;

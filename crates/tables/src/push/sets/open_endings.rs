@@ -70,7 +70,8 @@ impl Verdict {
     }
 }
 
-/// Returns those of `terminals` that were connected at a deletion or session end whose cut-off is still deferred.
+/// Returns those of `terminals` that may have been connected at a deletion or session end whose cut-off is still
+/// deferred.
 fn open_among(
     tables: &impl Read,
     push: &PushSets,

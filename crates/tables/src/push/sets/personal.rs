@@ -1,4 +1,5 @@
-//! Stores which terminals of a push its audience names by alias. They lose the push when their user leaves.
+//! Stores the *personal* terminals of a push: those that its audience selects by alias or through `users`. They lose
+//! the push when their user leaves.
 
 use cluster_proto::{Feature, PushId, TerminalSet};
 
@@ -14,12 +15,12 @@ use crate::{
     },
 };
 
-/// Where a push records the terminals that its audience names by alias.
+/// Where a push records its personal terminals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::push) enum Place {
     Nowhere,
     Row,
-    /// The whole audience is named by alias, which a flag in the push's bundle records.
+    /// The whole audience is personal, which a flag in the push's bundle records.
     Bundle,
 }
 

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// Returns the push's waves. A push without a plan has none.
+    /// Returns the waves that have been released so far.
     pub(crate) fn waves(&self, tables: &impl Read) -> Result<Waves, StoreError> {
         match self.row.release {
             Some(_) => Waves::load(tables, self.id, matches!(self.row.audience, AudienceRow::Small(_))),
@@ -128,8 +128,7 @@ impl PushSets {
         scheduled::remove_if_over(txn, self.id, &self.row);
     }
 
-    /// Moves the start of the push's time to live from `before_ms` to `from_ms`, which shifts its expiry by the same
-    /// amount.
+    /// Shifts the push's expiry by `from_ms - before_ms`, which may be negative.
     pub(crate) fn shift_expiry(
         &mut self,
         txn: &mut Txn<'_>,

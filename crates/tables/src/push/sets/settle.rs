@@ -75,8 +75,8 @@ impl PushSets {
         }
     }
 
-    /// Settles as sent those of `terminals` that may have the message: from a wake, from their inbox, or from a
-    /// connection that has ended.
+    /// Settles as sent those of `terminals` that may have the message: from a wake, from their inbox, or from an
+    /// unacknowledged write that `written` has recorded.
     fn settle_exposed(&mut self, txn: &mut Txn<'_>, terminals: &RoaringBitmap) -> Result<(), StoreError> {
         let exposed =
             wake_sets::may_have_message(txn, self.id, terminals)? | written::among(txn, self, terminals)?;

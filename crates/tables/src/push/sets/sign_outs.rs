@@ -96,8 +96,8 @@ fn concerning(
     Ok((signing_out, items.collect::<Result<_, _>>()?))
 }
 
-/// Starts counting the pushes that a terminal's deferred sign-out settles, from `taken`. `None` means that
-/// the sign-out was not deferred, and deletes the count of an earlier sign-out.
+/// Starts counting the pushes that a terminal's deferred sign-out settles, from `taken`. `None` deletes the terminal's
+/// count instead.
 pub(crate) fn start_count(txn: &mut Txn<'_>, no: TerminalNo, taken: Option<u64>) -> Result<(), StoreError> {
     let key = keys::settled_by_deferred_sign_out(no);
     match taken {

@@ -190,9 +190,9 @@ impl Facts {
         Ok(Self { waves, handed_out })
     }
 
-    /// Returns two sets: the `terminals` to which the push was released under an id up to `upto`, and the
-    /// subset that may have received it. `open` holds the connected terminals, and `handed` the pushes that
-    /// were in flight to them, if known.
+    /// Returns two sets: the `terminals` to which the push was released under an id up to `upto`, and the subset that
+    /// may have received it. `open` holds the terminals that may be connected, and `handed` the pushes that were in
+    /// flight to them, if known.
     fn released(
         &self,
         terminals: &RoaringBitmap,

@@ -1,10 +1,10 @@
-//! Remembers the terminals to which an ended connection may have written a push. Such a push stays pending.
-//! But if it later expires, is recalled or is dropped, it [settles](PushSets::settle) as sent, because it may
-//! have arrived.
+//! Remembers the terminals and shares to which a push may have been written without being acknowledged, for example by
+//! a connection that has ended. Such a push stays pending. But if it later expires, is recalled or is dropped, it
+//! [settles](PushSets::settle) as sent, because it may have arrived.
 //!
-//! An edge reports the exact pushes before it reports the end of the connection. If the edge is lost, the
-//! leader records the pushes that it had handed to the edge. If the leader does not know those either, it
-//! records the terminals and the highest push id that they may have.
+//! An edge reports the exact pushes before it reports the end of the connection. If the edge is lost, the leader
+//! records the pushes that it had handed to the edge. If the leader does not know those either, or they are too many,
+//! it records the terminals and the highest push id that they may have.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -19,8 +19,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns whether the tables record every ended connection that may have written this push or wave. They do from
-    /// level 9 on.
+    /// Returns whether the tables record every ended connection that may have written this push or wave. They do if its
+    /// id was assigned at level 9 or later.
     pub fn records_writes_of(&self, push: PushId) -> bool {
         self.query(|view| is_complete(view, push))
     }
