@@ -116,8 +116,8 @@ pub(crate) fn has_alias(tables: &impl Read, app: AppId, alias: &str) -> Result<b
         return Ok(false);
     }
     let composed = unicode::composed(alias);
-    let mut is_out =
-        !alias.is_ascii() && !tables.keys(&keys::mixed_opt_out(app, &composed, ""), 1)?.is_empty();
+    let mut is_out = unicode::may_have_other_spellings(alias)
+        && !tables.keys(&keys::mixed_opt_out(app, &composed, ""), 1)?.is_empty();
     for spelling in BTreeSet::from([alias.to_owned(), composed, unicode::decomposed(alias)]) {
         is_out |= tables.get(&keys::opt_out(app, &OptOut::Alias(spelling)))?.is_some();
     }

@@ -56,3 +56,14 @@ fn the_record_of_a_widely_shared_alias_is_applied_in_steps() {
     assert!(store.finish_deferred() > 5);
     assert_eq!(with_plan(&mut store, "plus").len(), 200);
 }
+
+#[test]
+fn a_user_with_an_ascii_name_is_opted_out_by_another_spelling_of_it() {
+    use cluster_proto::{audience::OptOut, command::AudienceChange};
+
+    let mut store = store(1, 1);
+    // The first letter is the Kelvin sign.
+    let names = vec![OptOut::Alias("\u{212A}im".to_owned())];
+    store.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: true }));
+    assert!(store.tables.opt_outs_of_user(APP, "Kim").0);
+}
