@@ -140,7 +140,7 @@ impl Declined {
         no: TerminalNo,
         rows: &mut Vec<OwedRow>,
     ) {
-        // A delayed drop holds even if the terminal has opted in again, because later pushes may have overtaken the push.
+        // A push that waits to be dropped stays out even after an opt-in, because later pushes may have overtaken it.
         rows.retain(|row| !self.to_drop.get(&row.head.id()).is_some_and(|terminals| terminals.contains(no)));
         if rows.is_empty() || !tables.may_decline(app, no) {
             return;

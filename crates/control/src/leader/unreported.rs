@@ -93,7 +93,7 @@ impl Unreported<'_> {
         }
     }
 
-    /// Records the terminals of an edge that is not live, and may never report again.
+    /// Logs the pushes in flight at an edge as possibly written, because the edge is not live and may never report.
     fn of_unreachable_edge(&mut self, node: NodeId) {
         if !self.is_logged_at_this_level() || !self.roster.note_loss_logged(node) {
             return;
