@@ -134,9 +134,9 @@ pub struct Mute {
 const LEN_PER_WEIGHT: usize = 32 * 1024;
 
 impl Deliver {
-    /// Returns how much the frame counts towards a queue's limit. A bundle counts once for each of its
-    /// entries, and a long message several times. A page of retained messages counts once, because an edge
-    /// asks for few pages at a time.
+    /// Returns how much the frame counts towards a queue's limit. A bundle counts once for each entry, and `OwedMany`
+    /// once for each page. Long messages add weight only in `Push`, `Timed`, `Transient` and `OwedMany`. Every other
+    /// frame counts once, even a page of retained messages, because an edge asks for few of those at a time.
     pub fn weight(&self) -> usize {
         match self {
             Self::Bundle(all) | Self::DescribedBundle(all, _) => all.pushes.len(),

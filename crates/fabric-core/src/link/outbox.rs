@@ -57,7 +57,7 @@ pub struct Outbox {
     due_ms: EdgeMs,
     /// The sequence number of the last batch that was hurried, because something waits for its commit.
     awaited: u64,
-    /// The last result of [`Outbox::take_awaited`] on this link.
+    /// The last sequence number sent in `AwaitReceipts` on this link, or 0.
     announced: u64,
 }
 

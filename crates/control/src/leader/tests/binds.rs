@@ -190,7 +190,8 @@ fn an_end_of_a_connection_that_was_not_committed_is_asked_for_again() {
     assert!(matches!(w.take(a)[..], [Sent::Closed]));
 }
 
-/// The client may have disconnected meanwhile, in which case its edge reports only that on the next link.
+/// The client may have disconnected meanwhile. On the next link, its edge then sends an Unbind instead of repeating
+/// the Bind, so the session would have been opened for nobody.
 #[test]
 fn a_bind_whose_link_closed_while_it_waited_opens_no_session() {
     let mut w = World::new();
