@@ -168,10 +168,10 @@ fleet: ## three control nodes under synthetic edges: ARGS="--terminals 1000000",
 	@scripts/fleet.sh $(ARGS)
 
 # With TERMINALS, a trial that leaves the document as it is: 100000 take half a minute.
-bench-status: build load-test ## measure status queries for broad pushes, with 10 million terminals: docs/reference/benchmarks.md
-	@target/release/carillon-load status $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs docs/reference/benchmarks.md)
+bench-status: build load-test ## measure status queries for broad pushes, with 10 million terminals: docs/internals/measurements.md
+	@target/release/carillon-load status $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs docs/internals/measurements.md)
 
-bench-growth: build load-test ## check that costs do not grow with the stored data: each long command at N and 10 N, docs/reference/benchmarks.md; ONLY=idle,change-users
+bench-growth: build load-test ## check that costs do not grow with the stored data: each long command at N and 10 N, docs/internals/measurements.md; ONLY=idle,change-users
 	@# Otherwise the first case's commits wait while the new programs are written to disk.
 	@sync
 	@target/release/carillon-load growth $(if $(ONLY),--only $(ONLY))
@@ -179,14 +179,14 @@ bench-growth: build load-test ## check that costs do not grow with the stored da
 bench-wakes: build load-test ## encrypted wakes per second against a mock service, and the CPU time of one node and of three: docs/reference/benchmarks.md; ADDRESSES=1000000 NODES=3; NATIVE=1 compares native with sealed wakes
 	@target/release/carillon-load wakes $(if $(ADDRESSES),--addresses $(ADDRESSES)) $(if $(NODES),--nodes $(NODES)) $(if $(NATIVE),--native)
 
-bench-people: $(if $(CARILLON),,build) load-test ## a push in 10 languages and 30 zones, and its status by user: docs/reference/benchmarks.md; TERMINALS=10000000; CARILLON=PATH measures that program
+bench-people: $(if $(CARILLON),,build) load-test ## a push in 10 languages and 30 zones, and its status by user: docs/internals/measurements.md; TERMINALS=10000000; CARILLON=PATH measures that program
 	@target/release/carillon-load people $(if $(TERMINALS),--terminals $(TERMINALS))
 
 bench-backup: build load-test ## a backup under load, and its restore: docs/reference/benchmarks.md; TERMINALS=10000000 RATE=500 LOAD_S=20 ROUNDS=3
 	@target/release/carillon-load backup $(if $(TERMINALS),--terminals $(TERMINALS)) $(if $(RATE),--rate $(RATE)) \
 	  $(if $(LOAD_S),--seconds $(LOAD_S)) $(if $(ROUNDS),--rounds $(ROUNDS))
 
-bench-looking: build load-test ## the console, searches and campaign commands on a large cluster: docs/reference/benchmarks.md; TERMINALS=1000000 TEXTS=100000
+bench-looking: build load-test ## the console, searches and campaign commands on a large cluster: docs/internals/measurements.md; TERMINALS=1000000 TEXTS=100000
 	@$(SETUP) --console
 	@[ -d console/node_modules ] || (cd console && npm ci --silent)
 	@target/release/carillon-load looking $(if $(TERMINALS),--terminals $(TERMINALS)) $(if $(TEXTS),--texts $(TEXTS))
