@@ -67,8 +67,13 @@ impl Wakes {
         forget.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut senders, mut follower) = (Senders::default(), Follower::default());
         let check = health::Check::new(health::Kind::Task, "wakes");
+        let mut led_in = None;
         loop {
             let raft_store::Leadership { term, is_leader, .. } = *leadership.borrow_and_update();
+            // A leader that lacks a quorum for a moment keeps its senders. New ones would repeat the wakes whose results
+            // are not committed. No sender can claim a wake without a quorum.
+            led_in = if is_leader { Some(term) } else { led_in };
+            let is_leader = led_in == Some(term) && control.group().leadership().borrow().is_leader;
             let mut apps = if is_leader { tables.waking_apps() } else { Vec::new() };
             let is_paused = || tables.is_outbound_paused() || tables.is_delivery_paused();
             // The failures of a leader without the keys would become back-offs that its successor must continue.

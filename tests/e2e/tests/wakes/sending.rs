@@ -194,6 +194,24 @@ async fn a_new_leader_repeats_only_the_wake_that_had_no_response() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_loses_its_quorum_for_a_moment_repeats_no_wake() {
+    let mut world = World::start_with(2, "leader_only = true\n").await;
+    let slow = world.device("slow", Kind::UnifiedPush, &[Script::Hang]).await;
+    let term = |site: &Site| harness::answer::number(&site.ok("cluster status --json"), "term");
+    let (leader, first_term) = (world.back_end.leader().await.unwrap(), term(&world.site));
+    let push = world.push("a", "all", WakeOptions::default()).await;
+    slow.attempted(1).await;
+    world.site.kill(3 - leader);
+    until("the leader has no quorum", async || world.site.log(leader).contains("cannot reach a quorum"))
+        .await;
+    slow.release();
+    world.site.launch(3 - leader);
+    world.marked(push, 1, 0).await;
+    let elections = term(&world.site) - first_term;
+    assert!(slow.attempts() as u64 <= 1 + elections, "{} attempts, {elections} elections", slow.attempts());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_send_wakes_and_one_that_may_not_reach_the_service_costs_none() {
     let mut world = World::start(3).await;
     let [_, able, unable] = world.roles().await;
