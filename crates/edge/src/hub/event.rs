@@ -85,7 +85,7 @@ pub enum Action {
     RunBridges(Vec<(Placed, BridgeSetup)>),
     /// Stop all bridges, but keep their sessions.
     StopBridges,
-    /// Call [`super::Hub::report_bridges`] with the current counters and states of the bridges.
+    /// Call `Hub::report_bridges` with the current counters and states of the bridges.
     ReportBridges,
     /// The gradual redirection of terminals is over, and the edge may close the remaining connections at once.
     Left,
