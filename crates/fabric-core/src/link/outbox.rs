@@ -126,7 +126,7 @@ impl Outbox {
     }
 
     /// Records that something waits for the commit of all receipts so far. The open batch is then sent as
-    /// soon as [`IN_FLIGHT_MAX`] allows.
+    /// soon as `IN_FLIGHT_MAX` allows.
     pub fn hurry(&mut self) {
         self.hurry_upto(self.covering_seq());
     }
