@@ -112,9 +112,9 @@ impl Binds {
         }
     }
 
-    /// Postpones a takeover order that has arrived before the Bound of the binding that it ends, and returns
-    /// whether it did. The connection is then accepted before it is closed. A repeated order is not
-    /// postponed, because it means that the leader has stopped waiting.
+    /// Postpones a takeover order that has overtaken the Bound of the binding that it ends, and returns whether it did.
+    /// The connection is then accepted before it is closed. Does not postpone if the Bound may have been lost with an
+    /// earlier link, or if the order is repeated, because the leader may then no longer wait for Unbound.
     fn delays_takeover(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) -> bool {
         let awaits_bound = |bind: &PendingBind| {
             bind.bind_no > self.repeated_upto && bind.app == app && bind.terminal == *terminal
@@ -336,7 +336,7 @@ impl Binder<'_> {
         Queued { dup: true, shared, marked: marked.contains(&push), ..Queued::new(head, message) }
     }
 
-    /// Ends a binding that no connection uses. CONNACK was never sent, so there is no will to publish.
+    /// Ends a binding that no connection uses. The CONNECT was not accepted, so its will is discarded.
     fn release_unused_binding(
         &mut self,
         PendingBind { app, terminal, bind_no, .. }: PendingBind,

@@ -5,8 +5,8 @@ use lru::LruCache;
 
 use crate::codec::Outgoing;
 
-/// Evicts the least recently used messages when their total size exceeds the limit. Sessions hold their own references
-/// to the messages that they have queued, so an eviction never loses a delivery.
+/// Evicts the least recently used messages when their total size exceeds the limit. An eviction loses no delivery: a
+/// session either holds its own reference to a queued message, or has the message fetched again.
 #[derive(Debug)]
 pub(crate) struct MessageCache {
     entries: LruCache<PushId, Entry>,

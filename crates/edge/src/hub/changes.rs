@@ -1,4 +1,4 @@
-//! Sends SUBSCRIBE and UNSUBSCRIBE to the leader, and returns its responses to the shards.
+//! Sends the changes of replicated subscriptions to the leader, and returns its responses to the shards.
 
 use std::collections::HashMap;
 

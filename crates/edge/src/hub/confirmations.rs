@@ -47,8 +47,8 @@ impl Confirmations {
         respond(cx, self.sent.remove(&request).unwrap_or_default());
     }
 
-    /// Lets the sessions whose request was sent go on to SUBACK without a confirmation. Delivery within this edge needs
-    /// no leader, and the next resume reports all filters.
+    /// Lets the sessions in `sent` send SUBACK without the leader's confirmation. Delivery within this edge needs no
+    /// leader, and the next resume reports all filters.
     pub(super) fn link_lost(&mut self, cx: &mut Context) {
         std::mem::take(&mut self.sent).into_values().for_each(|waiters| respond(cx, waiters));
     }

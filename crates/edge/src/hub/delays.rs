@@ -1,6 +1,6 @@
 //! Slows down terminals that publish to a full backlog, by holding back the responses to their messages.
 //!
-//! A session stops reading once Receive Maximum of its messages wait for responses, but it still responds to
+//! A session stops reading once its unanswered messages reach the edge's Receive Maximum, but it still responds to
 //! PINGREQ. That limit also bounds the responses held here. Ending a delay early is always safe, because the
 //! messages are already committed or refused.
 

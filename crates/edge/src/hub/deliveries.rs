@@ -109,7 +109,7 @@ impl Deliverer<'_> {
     }
 
     pub(super) fn owed(&mut self, Owed { no, epoch, pushes, live }: Owed, metadata: &Metadata) {
-        // A terminal that has disconnected pulls the same pushes on its next connection.
+        // Drop the page if the terminal has disconnected. Its next connection pulls what is still owed.
         let Some(shard) = self.bindings.shard_of(no) else { return };
         let pushes = pushes.into_iter().map(|owed| self.owed_part(shard, &owed, metadata)).collect();
         self.send(shard, ShardDelivery::Owed { no, epoch, pushes, live });

@@ -13,7 +13,7 @@ const ANNOUNCEMENT_WAIT_MS: u64 = 500;
 /// The hub's state from its order to close all connections until the edge exits or starts a new incarnation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
-    /// The number of shards that have not finished.
+    /// The number of shards that have not yet closed all their connections.
     pub(super) awaited: usize,
     /// Whether the edge shuts down. Otherwise it starts a new incarnation.
     pub(super) is_stopping: bool,
@@ -43,8 +43,8 @@ impl Ending {
         }
     }
 
-    /// Returns when the edge may exit: once its connections are closed, and their last receipts, messages and
-    /// DISCONNECTs are committed or no leader can be found.
+    /// Returns when an edge that shuts down may exit. Once its connections are closed, it waits for the commit of its
+    /// commands and then briefly for the leader to read the announcement. It gives up if it finds no leader.
     pub(super) fn exit_at_ms(&self, link: &EdgeLink) -> EdgeMs {
         if !self.is_last_step() {
             return EdgeMs::NEVER;

@@ -44,7 +44,7 @@ pub(super) struct Ends {
     /// For each of these bindings, whether an Unbound must be sent after the response to its Unbind.
     asked: foldhash::HashMap<Epoch, bool>,
     /// The bindings that ended after the terminal's next connection had queued its Bind. A resume still
-    /// reports them.
+    /// reports each, unless its terminal is bound here again.
     overtaken: BTreeMap<Epoch, BindingReport>,
 }
 

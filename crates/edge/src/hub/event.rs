@@ -52,7 +52,7 @@ pub(crate) trait Queues {
 pub enum ToLeader {
     /// Heartbeats, Resume and reports.
     Control(EdgeControl),
-    /// Binds, subscriptions and pulls.
+    /// A session request, such as a bind, a subscription change or a pull.
     Session(SessionRequest),
     /// The publish lane.
     Publish(Publish),
@@ -77,9 +77,9 @@ pub enum Action {
     Hangup,
     /// Send a frame on the link.
     Send(ToLeader),
-    /// Publish the edge's readiness.
+    /// Tell the rest of the node whether the edge is ready.
     Ready(Readiness),
-    /// Publish whether an operator has drained the edge.
+    /// Tell the rest of the node whether an operator has drained the edge.
     Drained(bool),
     /// Run the bridges that are assigned to this edge, and stop the others.
     RunBridges(Vec<(Placed, BridgeSetup)>),
@@ -89,6 +89,6 @@ pub enum Action {
     ReportBridges,
     /// The gradual redirection of terminals is over, and the edge may close the remaining connections at once.
     Left,
-    /// The edge has drained, and its threads may end.
+    /// The edge's shutdown is complete, and its threads may end.
     Exit,
 }

@@ -36,8 +36,8 @@ pub struct EdgeFilters {
 /// Numbers the reports. An edge that is forgotten and reports again gets a new number.
 type ReportNo = u32;
 
-/// A filter's hash. A filter without wildcards is stored only as this, because the texts would take most of the memory.
-/// The hash has a secret key, so clients cannot make filters collide.
+/// A filter's hash. For a filter without wildcards only the hash is stored, because the texts would take most of the
+/// memory. The hash has a secret key, so clients cannot make filters collide.
 type FilterHash = NonZeroU64;
 
 /// The filters that one edge has reported since [`EdgeFilters::forget`] was last called for it.
@@ -55,7 +55,7 @@ enum Filter {
 
 #[derive(Debug, Default)]
 struct AppFilters {
-    /// What each report wants each filter for. This is not a hash map, because rehashing millions of entries
+    /// The `FilterUse`s of each filter in each report. This is not a hash map, because rehashing millions of entries
     /// would stall the leader.
     uses: BTreeMap<(FilterHash, ReportNo), PerUse<bool>>,
     wildcards: FilterTree<FilterHash>,

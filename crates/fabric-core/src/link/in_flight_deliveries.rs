@@ -2,8 +2,8 @@
 //!
 //! The record is deliberately a superset. For example, a disconnect alone does not remove a terminal from it.
 //!
-//! An extra entry does little harm: it costs a request to the edge, or a push that was only queued counts as
-//! sent. With a missing entry, the leader could settle a push as unsent while the terminal is reading it.
+//! An extra entry does little harm: the leader may ask an edge needlessly, or count a push as sent that was only
+//! queued. With a missing entry, the leader could settle a push as unsent while the terminal is reading it.
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet};
 

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 /// The tables remember the refusals among at least this many of a lane's latest commands. Apply depends on this value.
 ///
-/// An edge sends no publish further than this ahead of its oldest unanswered one. Otherwise the tables could
-/// forget that the oldest was refused, and the next link would report it as accepted.
+/// An edge sends at most this many publishes, counted from its oldest unanswered one. Otherwise the tables could
+/// forget that the oldest was refused, and the next `Welcome` would report it as accepted.
 pub const REFUSALS_REMEMBERED: usize = 1_024;
 /// The most `Bind` requests and subscription changes that an edge keeps while it waits for replies. From
 /// level 9, the tables remember the refusals among this many of the `Session` lane's latest commands. Apply

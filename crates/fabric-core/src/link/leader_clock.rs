@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use cluster_proto::{EdgeMs, LeaderMs, PushHead};
 
-/// The number of samples kept, which covers some seconds of heartbeats. After the leader's clock is set, the estimate
+/// The number of samples kept, which covers some seconds of heartbeats. After the leader's clock jumps, the estimate
 /// is wrong for at most that long.
 const SAMPLES_MAX: usize = 8;
 
-/// An estimate of the leader's clock that is not behind the real one, unless that was just set forward. So a push does
-/// not expire late (I3), even if the process was paused while the push waited in the link's socket.
+/// An estimate of the leader's clock. It errs ahead of that clock, except just after the clock has jumped forward. So a
+/// push does not expire late (I3), even if the edge was paused while the push waited in the link's socket.
 ///
 /// The leader reads its clock when it responds to a request (`Hello` or a heartbeat). The reported time is therefore an
 /// upper bound on what the leader's clock showed when the request was sent. The estimate uses the tightest of the

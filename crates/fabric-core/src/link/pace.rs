@@ -1,8 +1,8 @@
 //! Paces a drain or rebalance: how many terminals may be disconnected, and to which edges they are redirected.
 //!
-//! A terminal is *between edges* from its disconnect until another edge binds it. The number of such
-//! terminals is limited to what the other edges bound in the last second, or to `FIRST` if that is more. So a terminal
-//! waits about a second even if those edges are slow, and the pace grows while they keep up.
+//! A terminal is *between edges* from its disconnect until another edge binds it. While moved terminals keep arriving,
+//! the number between edges is limited to what the other edges bound in the last second, or to `FIRST` if that is more.
+//! So a terminal waits about a second even if those edges are slow, and the pace grows while they keep up.
 //!
 //! Most terminals pause before they reconnect, which must not be mistaken for slow edges. The pause is
 //! measured on the first terminals that leave, and is added to the one second.
@@ -30,7 +30,7 @@ pub struct Pace {
     away: Counts,
     arrived: Counts,
     pause: Pause,
-    /// Whether some terminals were dropped from `away`, because they were overdue although the edges were not busy.
+    /// Whether overdue terminals were dropped from `away`. Then `AT_ONCE` may be away while the edges are not busy.
     has_given_up: bool,
 }
 

@@ -88,7 +88,7 @@ impl<T> PushMap<T> {
 }
 
 impl<T> Page<T> {
-    /// Inserts `value` at index `at`. Most pages become full, so the capacity grows fourfold.
+    /// Inserts `value` at index `at`. The capacity grows fourfold to save reallocations, as most pages become full.
     fn insert(&mut self, at: usize, value: T) {
         let len = self.values.len();
         if len == self.values.capacity() {

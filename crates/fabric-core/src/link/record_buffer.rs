@@ -1,5 +1,5 @@
-//! Buffers records of connections and refusals until they are forwarded. It keeps one record per terminal, limits each
-//! app, and serves the apps round-robin.
+//! Buffers the records of each terminal's last connection and last refused CONNECT, until an edge reports them or the
+//! leader proposes them. It keeps one record per terminal, limits each app, and serves the apps round-robin.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},

@@ -192,7 +192,7 @@ impl Requests {
         }
     }
 
-    /// Removes the requests that the `Session` lane has applied up to `seq`, and returns their numbers in order.
+    /// Removes the subscription changes up to `seq` in the `Session` lane, and returns their request numbers in order.
     pub fn answer_upto(&mut self, seq: u64) -> Vec<u64> {
         let covered = |body: &SessionRequestBody| matches!(seq_of(body), Some(s) if s <= seq);
         let requests: Vec<u64> =

@@ -21,9 +21,9 @@
 //! A QoS 2 delivery that has begun stays with its member as long as the session exists ([MQTT-4.8.2-4]), and ends with
 //! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
-//! Memory is bounded (I10). A member's window limits what it is given across all its shares; only pushes that it
-//! already had, as its session or its edge reports, come on top. Every returned push was held before. Pushes for which
-//! no member has room stay in the tables.
+//! Memory is bounded (I10). A member's window limits what it is given across all its shares. Besides that, it holds
+//! only the pushes that [`ShareTurns::claim`] records, which it had before. Every returned push was held before. Pushes
+//! for which no member has room stay in the tables.
 
 mod credits;
 mod window;
@@ -65,8 +65,8 @@ struct Share {
     /// The member that was served last, after which the round-robin continues.
     last: TerminalNo,
     held: BTreeMap<PushId, HeldPush>,
-    /// The pushes that came back from a member, and are given out before all others. The value says whether a
-    /// member may have received the push.
+    /// The pushes that came back from a member. They are given out first, unless `ShareTurns::unreported` holds them
+    /// back. The value says whether a member may have received the push.
     returned: BTreeMap<PushId, bool>,
     /// The push up to which the share's owed pushes have been read from the tables.
     after: PushId,
@@ -169,7 +169,7 @@ impl ShareTurns {
         self.members.contains_key(&no)
     }
 
-    /// Returns all members that are connected or hold a push, and the shares that are recorded as holders.
+    /// Returns all members that are connected or hold a push. A share can be a holder too ([`Self::hold_for_share`]).
     pub fn members(&self) -> impl Iterator<Item = TerminalNo> + '_ {
         self.members.keys().copied()
     }
@@ -273,9 +273,8 @@ impl ShareTurns {
         self.members.get(&member).into_iter().flat_map(|m| m.held.iter().copied())
     }
 
-    /// Returns the pushes that a member holds with QoS 2 granted, but whose exchange has no committed start,
-    /// as (push, share). Some may have been written all the same, because not every session logs its
-    /// exchanges.
+    /// Returns the pushes that a member holds with QoS 2 granted and whose exchange is not known to have begun, as
+    /// (push, share). Some may have been written all the same, because only a persistent session logs its exchanges.
     pub fn held_with_qos_2(&self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
         let Some(m) = self.members.get(&member) else { return Vec::new() };
         let is_meant = |(push, share): &&(PushId, TerminalNo)| {
@@ -399,7 +398,7 @@ impl ShareTurns {
         }
     }
 
-    /// Makes all shares read the tables again from `push`, which they skipped and may still be owed.
+    /// Makes all shares read their owed pushes from the tables again, starting at `push`, to find skipped ones.
     pub fn read_again_from(&mut self, push: PushId) {
         for (no, s) in &mut self.shares {
             s.after = s.after.min(PushId(push.0.saturating_sub(1)));
@@ -487,8 +486,8 @@ impl ShareTurns {
         held.map(|held| held.member)
     }
 
-    /// Takes back a push that was not written to `member`, and pauses that member so that another is tried. Does
-    /// nothing unless `member` holds the push.
+    /// Gives a push that was not written to `member` back to its share, and pauses that member so that another is
+    /// tried. Does nothing unless `member` holds the push.
     pub fn not_written(&mut self, share: TerminalNo, push: PushId, member: TerminalNo) {
         if self.holder(share, push) != Some(member) {
             return;

@@ -29,8 +29,8 @@ impl ShareTurns {
 
     /// Ends the period over which the members' acknowledgements are counted to size their windows.
     ///
-    /// Returns the pushes that the leader should ask members to give back. These are the newest pushes of each member
-    /// that holds more than its window, if another member has room. A push is listed at most once per assignment.
+    /// Returns the pushes that the leader should ask members to give back: each member's newest unacknowledged pushes
+    /// beyond its window, if another member has room. A push is listed at most once per assignment.
     pub fn end_period(&mut self) -> Vec<HeldForShare> {
         let mut reclaimed = Vec::new();
         for member in std::mem::take(&mut self.busy) {
@@ -67,8 +67,8 @@ impl ShareTurns {
         }
     }
 
-    /// Caps the part of a member's window that it has gained by acknowledging, so that its edge does not queue many
-    /// large messages.
+    /// Caps the part of a member's window that it has gained by acknowledging. Called when the member is given a
+    /// message that may be too big for a bundle, so that its edge does not queue many of those.
     pub fn shrink_window(&mut self, member: TerminalNo) {
         if let Some(m) = self.members.get_mut(&member) {
             m.window.limit_pace();

@@ -1,10 +1,10 @@
 //! Decides how many unacknowledged pushes a member of shares may hold.
 //!
 //! The window is the member's Receive Maximum plus its *pace*: the number of pushes that it has acknowledged in the
-//! current or the previous period, whichever is more. So the window of a prompt member doubles with every round
-//! trip, up to [`SHARED_WINDOW_MAX`], and a slow member holds only about one period of work that it has not
-//! started. An edge of 0.3.0 or older reports neither Receive Maximum nor acknowledgements, so its members keep
-//! [`SHARED_WINDOW`].
+//! current or the previous period, whichever is more. A period ends with each tick of the leader. So the window of a
+//! prompt member doubles with every round trip, up to [`SHARED_WINDOW_MAX`], and a slow member holds only about one
+//! period of work that it has not started. An edge of 0.3.0 or older sends no credits, so the window of its members
+//! stays at [`SHARED_WINDOW`].
 
 use cluster_proto::limits::SHARED_WINDOW_MAX;
 
