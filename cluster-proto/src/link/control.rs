@@ -80,8 +80,8 @@ pub enum EdgeControl {
     /// Part of the resume: the edge's last sequence number in [`Lane::Publish`]. All messages of connections
     /// that ended before the resume have this number or a lower one. Needs [`Level::V0_4`].
     LastPublish(u64),
-    /// Asks the leader to commit [`Lane::Receipts`] up to this sequence number without delay. The batch
-    /// itself may arrive after this frame. Sent only for batches that [may wait](super::Receipts::may_wait).
+    /// Asks the leader to commit [`Lane::Receipts`] up to this sequence number without delay. The batches
+    /// may arrive after this frame. Sent only if one of them [may wait](super::Receipts::may_wait).
     /// Needs [`Level::V0_4`].
     AwaitReceipts(u64),
     /// What the node's own configuration sets. Sent after `Welcome` and after every change. Needs [`Level::V0_4`].
@@ -122,9 +122,9 @@ pub struct BindingReport {
     pub no: Option<TerminalNo>,
     /// The binding's epoch. If two edges report the same terminal, the higher epoch wins.
     pub epoch: Epoch,
-    /// The last ordinary push that the edge queued for the terminal.
+    /// The last ordinary push that the edge queued for the terminal. The leader does not read it.
     pub after: PushId,
-    /// Whether the terminal was live when the previous link was lost. Otherwise it will pull.
+    /// Whether the terminal was live when the last link was lost, with no push discarded. Otherwise it will pull.
     pub live: bool,
     /// When the credential was issued, in seconds since the Unix epoch; 0 for an anonymous client or a bridge. Used
     /// to check revocations.
@@ -173,7 +173,7 @@ pub enum LeaderControl {
     HeartbeatAck {
         /// The heartbeat's nonce.
         nonce: u64,
-        /// The leader's time when it responded, on the clock that expiries use.
+        /// The leader's log time when it responded.
         now_ms: LeaderMs,
         /// The counters of all live edges together, for `$SYS`.
         cluster: Stats,
@@ -208,9 +208,9 @@ pub enum LeaderControl {
     /// The cluster's level, sent on a new link and after every change. The edge's commands must not need a higher
     /// level, because any control node may lead next. Needs [`Level::V0_2`].
     Level(Level),
-    /// Like [`Self::Refused`] with `incarnation_over`, and the edge's next incarnation must exceed the one
-    /// given here. The edge's clock alone does not ensure that if it was ahead when an earlier incarnation
-    /// began. Needs [`Level::V0_2`].
+    /// Like [`Self::Refused`] with `incarnation_over`, and the edge's next incarnation must exceed the one given here.
+    /// The edge derives incarnations from its clock, which may have been set back since an earlier one began.
+    /// Needs [`Level::V0_2`].
     LifeOver(Incarnation),
     /// Replaces [`Self::Peers`], and names the transport of each address. Needs [`Level::V0_2`].
     PeerListeners(Vec<(ListenerKind, String)>),
@@ -222,8 +222,8 @@ pub enum LeaderControl {
     Drained(bool),
     /// Instructs the edge to disconnect and redirect some terminals. Needs [`Level::V0_2`].
     SendAway(SendAway),
-    /// Informs an edge that is shutting down that no other edge stays, so pacing its disconnects would not help. Needs
-    /// [`Level::V0_2`].
+    /// Tells an edge that is shutting down that any other edges are shutting down too, so that pacing its disconnects
+    /// would not help. Needs [`Level::V0_2`].
     Alone,
     /// All revocations of API tokens, which replace the edge's previous list. On a new link it precedes [`Self::Keys`],
     /// and is omitted if there are none. Needs [`Level::V0_2`].
@@ -244,8 +244,8 @@ pub enum LeaderControl {
     /// The options of the login steps in the [`Self::Logins`] that follows. Sent only if a step has options.
     /// Needs [`Level::V0_3`].
     StepOptions(OptionsByStep),
-    /// The serials of the most recently changed or removed users. Sent on a new link, so that their connections are
-    /// closed before anything is delivered. Needs [`Level::V0_3`].
+    /// The serial numbers of the most recently changed or removed password users. Sent on a new link, so that their
+    /// connections are closed before anything is delivered. Needs [`Level::V0_3`].
     RecentlyVoided(Vec<u64>),
     /// Replaces [`Self::Bridges`] from [`Level::V0_3`] on, and adds each bridge's setup.
     BridgesWithSetup(Vec<(Placed, BridgeSetup)>),
@@ -253,7 +253,7 @@ pub enum LeaderControl {
     /// Needs [`Level::V0_3`].
     DroppingApps(Vec<AppId>),
     /// Like [`super::Deliver::Withdraw`], for pushes in the resume whose withdrawal the edge may have missed.
-    /// Precedes [`Self::Resumed`], after which the edge would write them to terminals. Needs [`Level::V0_3`].
+    /// Precedes [`Self::Resumed`], so that the edge cannot write them first. Needs [`Level::V0_3`].
     Withdrawn(Vec<(PushId, TerminalSet)>),
     /// A terminal of the default app has been signed out, which revokes what was issued to it earlier. The
     /// edge must therefore have the leader check the date of each client certificate, with

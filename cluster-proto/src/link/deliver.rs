@@ -25,8 +25,8 @@ pub enum Deliver {
     /// The response to [`super::SessionRequestBody::Pull`].
     Owed(Owed),
     /// Withdraws a push where it has not been written yet. The edge reports an outcome for each terminal, such as
-    /// [`crate::Outcome::NotWritten`], [`crate::Outcome::Delivered`], or [`crate::Outcome::Sent`] if no
-    /// acknowledgement will come. There is no response for a terminal that has left, which the leader settles itself.
+    /// [`crate::Outcome::NotWritten`], [`crate::Outcome::Delivered`], or [`crate::Outcome::Sent`] if no acknowledgement
+    /// comes in time. It reports nothing for a terminal that has disconnected, whose push the leader settles itself.
     Withdraw {
         /// The push to withdraw.
         push: PushId,
@@ -69,8 +69,8 @@ pub enum Deliver {
     /// [`crate::Level::V0_4`], is `Unavailable`: the leader has not relayed the message, and the edge must do
     /// so.
     ///
-    /// The leader also uses this frame to confirm an accepted push that has best-effort subscribers on the
-    /// publisher's edge.
+    /// The leader also uses this frame to accept a terminal's QoS 1 or 2 message that has best-effort subscribers on
+    /// the publisher's edge, so that the response follows the delivery.
     Relayed(Order, Published),
     /// A session reply that must be ordered among the pushes, such as a page of retained messages. The request
     /// took effect after the given push and before the next. Needs [`crate::Level::V0_3`].
@@ -95,17 +95,17 @@ pub enum Deliver {
     OwedMany(OwedMany),
     /// The response to [`super::SessionRequestBody::Lookup`].
     Lookup(LookupReply),
-    /// These terminals may have passed over pushes that quiet hours held, and must pull their ordinary pushes from the
-    /// start. Until they do, the leader ignores their pulls. Needs [`crate::Level::V0_3`].
+    /// These terminals may lack pushes that quiet hours held, and must pull their ordinary pushes again from the start.
+    /// The leader ignores their other pulls until then. Needs [`crate::Level::V0_3`].
     Rewind(TerminalSet),
     /// Precedes a push that obeys quiet hours and has best-effort subscribers on this edge. Needs
     /// [`crate::Level::V0_3`].
     Mute(Mute),
     /// Like one [`Self::Assigned`] for each push. Needs [`crate::Level::V0_4`].
     AssignedBundle(Bundle<AssignedPush>),
-    /// Precedes a push that has best-effort subscribers on this edge, and lists the terminals of its audience
-    /// that are not among its targets. They must get no best-effort copy, or they would have received a push
-    /// that their status shows as pending. Needs [`crate::Level::V0_4`].
+    /// Precedes a push that has best-effort subscribers on this edge, and lists the edge's terminals that are in its
+    /// audience but not among its targets. They must get no best-effort copy, because their status would not show that
+    /// delivery. Needs [`crate::Level::V0_4`].
     OtherAudience(PushId, TerminalSet),
     /// The metadata of some pushes in the next [`Self::Timed`] or [`Self::OwedMany`], by ascending id. None
     /// of these pushes is recalled. Sent only after the edge has asked for [recalls](super::Lookup::Recalls)
@@ -217,7 +217,7 @@ pub struct SharedDelivery {
     pub granted: Qos,
     /// The expiry, as in [`PushDelivery::expires_at_ms`].
     pub expires_at_ms: LeaderMs,
-    /// Whether the push may have been written to a member before, so that DUP must be set.
+    /// Whether the push may have been written to a member before. The edge sets DUP as for [`OwedPush::dup`].
     pub dup: bool,
     /// The message, as in [`PushDelivery::message`].
     pub message: Option<Message>,
@@ -252,7 +252,7 @@ pub struct AssignedPush {
     pub granted: Qos,
     /// When the push expires.
     pub expires_at_ms: LeaderMs,
-    /// Whether the push may have been written to a member before, so that DUP must be set.
+    /// See [`SharedDelivery::dup`].
     pub dup: bool,
     pub urgent: bool,
     /// The number for [`crate::Outcome::Returned`], in case the edge does not write the push.
@@ -340,7 +340,7 @@ pub struct OwedPush {
     /// Whether the terminal is marked, as in [`PushDelivery::targets_marked`].
     #[serde(rename = "qos0")]
     pub marked: bool,
-    /// Whether the push may have been sent before, so that DUP must be set.
+    /// Whether the push may have been sent before. The edge then sets DUP, except for QoS 2 in a persistent session.
     pub dup: bool,
     pub urgent: bool,
 }

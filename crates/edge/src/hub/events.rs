@@ -5,8 +5,8 @@
 //! on any edge, is ordered after everything that this connection sent. If the terminal reconnects to this edge,
 //! [`Events::admit`] may release the Unbind earlier.
 //!
-//! A connection that ends with uncommitted messages needs the same order, even without events. The hub then
-//! sends a `Mark`, a command that does nothing, and waits for its commit.
+//! A connection that ends while its messages are still in transit needs the same order, even without events. The hub
+//! then sends a `Mark`, a command that does nothing, and waits for its commit.
 
 use std::collections::{HashMap, hash_map::Entry};
 
@@ -31,8 +31,7 @@ const WAITING_MAX: usize = 64 * 1024;
 pub(super) struct Events {
     /// The connections that have a connect event. They get a disconnect event even if their app turns events off.
     begun: foldhash::HashMap<ConnId, Epoch>,
-    /// The uncommitted events and `Mark`s by sequence number. The value is the terminal, except for a connect
-    /// event.
+    /// The uncommitted events and `Mark`s by sequence number. The value is the terminal, or `None` for a connect event.
     waiting: foldhash::HashMap<u64, Option<(AppId, TerminalId)>>,
     /// The frames that wait for the commit of a disconnect event or `Mark`, with that command's sequence
     /// number.
@@ -114,9 +113,9 @@ impl Events {
 
     /// Orders a Bind after the end of the terminal's previous connection on this edge.
     ///
-    /// The Bind must not overtake a held Unbind, or the leader would publish a will that was discarded. If
-    /// the old connection has uncommitted messages, both wait for the commit. Otherwise the Unbind is
-    /// released now: the lane already keeps the two connections' events in order.
+    /// The Bind must not overtake a held Unbind, or the leader would publish a will that was discarded. If the old
+    /// connection's messages were still in transit, both wait for the commit of its disconnect event or `Mark`.
+    /// Otherwise the Unbind is released now: the lane already keeps the two connections' events in order.
     pub(super) fn admit(&mut self, ask: BindAsk) -> Admission {
         if self.held_close_frames.is_empty() {
             return Admission { ask: Some(ask), ..Admission::default() };

@@ -1,4 +1,4 @@
-//! Collects connections and refusals, and reports them to the leader once a second. Nothing waits for a report.
+//! Collects records of terminals' connections and refused CONNECTs, and reports them to the leader once a second.
 
 use cluster_proto::{
     Feature, TerminalId, TerminalNo,

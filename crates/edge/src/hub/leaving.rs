@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Leaving {
     pub(super) departure: Departure,
-    /// The intake at the last `advance`, or `None` if it must be reported again.
+    /// The [`Intake`] that the last `advance` computed, or `None` if it must be reported to the leader again.
     sent_intake: Option<Intake>,
     is_isolated: bool,
     is_drained: bool,
@@ -67,7 +67,7 @@ impl Leaving {
         self.is_isolated = is_isolated;
     }
 
-    /// Disconnects the terminals that are due, and reports a changed intake to the leader.
+    /// Disconnects the terminals that are due, and reports a changed [`Intake`] to the leader.
     pub(super) fn advance(&mut self, cx: &mut Context, link: &mut Link, terminals: usize) {
         self.notice_isolation(cx, link);
         let guidance = self.guidance(link);

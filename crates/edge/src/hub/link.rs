@@ -62,7 +62,7 @@ impl Link {
         self.group_level.is_some_and(|level| level.has(feature))
     }
 
-    /// Returns whether the leader has sent Welcome, and the edge has not sent Draining.
+    /// Returns whether the edge has accepted a Welcome on the current link, and has not sent Draining on it.
     pub(super) fn is_welcome(&self) -> bool {
         matches!(self.machine.state(), EdgeState::Resuming | EdgeState::Live)
     }
@@ -86,7 +86,7 @@ impl Link {
         }
     }
 
-    /// Like [`Self::send`], but omits a frame that a leader of the connection's level does not know.
+    /// Like [`Self::send`], but drops the frame if [`ForLevel::for_level`] omits it at the connection's level.
     pub(super) fn send_control(&self, cx: &mut Context, frame: EdgeControl) {
         if let Some(frame) = self.level.and_then(|level| frame.for_level(level)) {
             cx.actions.push(Action::Send(ToLeader::Control(frame)));

@@ -77,8 +77,7 @@ pub(super) struct Linked {
     retained: RetainedAsks,
     pub(super) logins: LoginAsks,
     pub(super) inbox: InboxRequests,
-    /// The push id in the latest [`Deliver::Reply`]: that reply took effect after this push and before the
-    /// next.
+    /// The push id in the latest [`Deliver::Reply`], whose request took effect after this push and before the next.
     replied_after: PushId,
 }
 
@@ -320,7 +319,7 @@ impl Linked {
         }
     }
 
-    /// Handles a request that must not overtake its connection's retained messages: see [`super::publishes::Retains`].
+    /// Handles a subscription change or a request for retained messages that need not wait in `publishes.retains`.
     fn handle_ordered(&mut self, cx: &mut Context, message: ToHub) {
         match message {
             ToHub::Subscribe { conn, request, app, terminal, subscriptions } => {

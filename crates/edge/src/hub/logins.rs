@@ -23,7 +23,7 @@ pub(super) struct LoginAsks {
     /// Whether the leader has sent `HasSignOuts`. Login requests are sent only if this or `has_policy` is
     /// set.
     has_sign_outs: bool,
-    /// The options of the policy that the leader sends next.
+    /// The options from a `StepOptions` frame, kept for the `Logins` frame that follows it.
     pub(super) options: OptionsByStep,
 }
 
@@ -50,8 +50,8 @@ impl LoginAsks {
         cx.shared.logins.set_has_sign_outs(true);
     }
 
-    /// Handles the arrival of the keys. On a new link, the leader sends any login policy before them. So if no policy
-    /// has arrived, the edge applies an empty one.
+    /// Handles the arrival of the credential keys. On a new link, the leader sends any login policy before them. So if
+    /// no policy has arrived, the edge applies an empty one.
     pub(super) fn handle_keys(&self, cx: &mut Context) {
         cx.shared.logins.set_has_sign_outs(self.has_sign_outs);
         if !self.has_policy {

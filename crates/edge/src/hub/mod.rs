@@ -118,7 +118,7 @@ pub(crate) struct Hub {
     reached: Vec<(Kind, String)>,
     /// The node's latest ACME report, if it has made one.
     public_tls: Option<PublicTlsReport>,
-    /// The wall-clock time of this turn, from which a new incarnation is taken.
+    /// The wall-clock time of this turn, from which the number of a new incarnation is derived.
     wall_ms: u64,
     report_at_ms: EdgeMs,
 }
@@ -169,7 +169,7 @@ impl Hub {
     pub(crate) fn turn(&mut self, now: Now, mut event: Event, queues: &mut impl Queues) {
         (self.cx.now_ms, self.wall_ms) = (now.ms, now.wall_ms);
         self.linked.transients.room = queues.transient_room();
-        // Control frames come first: responses to heartbeats may have arrived during a long turn.
+        // Control frames come before timeouts, because a heartbeat response may have arrived during a long turn.
         if matches!(event, Event::Control(_)) {
             self.handle(std::mem::replace(&mut event, Event::Wake));
         }
@@ -227,8 +227,8 @@ impl Hub {
         self.linked.waiting().into_iter().chain([("delayed publishers", self.cx.delays.len())])
     }
 
-    /// Sends the bridges' counters and states to the leader. A leader that does not know bridges starts none,
-    /// so it is never sent these frames.
+    /// Sends the bridges' counters and states to the leader. Empty lists are not sent, because an older leader may not
+    /// know these frames.
     pub(crate) fn report_bridges(&mut self, reports: Vec<BridgeReport>, states: Vec<BridgeState>) {
         let link = &self.linked.link;
         if link.is_welcome() && !reports.is_empty() {
@@ -469,7 +469,7 @@ impl Hub {
             }
             LeaderControl::Drained(is_drained) => {
                 self.leaving.set_drained(cx, is_drained, self.linked.bindings.len());
-                // Apply this now, before the link is live and the edge would accept terminals.
+                // Advance at once, so that a drained edge already refuses terminals when the link becomes live.
                 self.advance_leaving();
             }
             LeaderControl::SendAway(order) => leaving::send_away(cx, order),

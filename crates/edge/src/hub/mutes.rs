@@ -1,5 +1,5 @@
 //! Keeps the terminals whose best-effort subscriptions must not receive the next push. They are either in
-//! their quiet hours ([`Mute`]), or in the push's audience but due to receive it later, with status.
+//! their quiet hours ([`Mute`]), or in the push's audience but not among the targets of its frame.
 
 use std::{collections::BTreeMap, sync::Arc};
 

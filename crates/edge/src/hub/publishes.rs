@@ -1,4 +1,4 @@
-//! Sends the messages that terminals publish to the leader, and tracks each until it is committed.
+//! Sends terminals' messages to the leader in the publish lane, and tracks each until the leader has responded.
 
 use std::{collections::HashMap, sync::atomic::Ordering};
 
@@ -67,14 +67,13 @@ enum PendingKind {
     /// A QoS 0 message that the leader orders among the pushes and then relays.
     Relay(RequestNo, Box<Untracked>),
     /// A retained QoS 0 message that is stored without `Relay`: below level 8, or if `ordered_qos0` is off. The
-    /// session gets no response, but its later requests wait in [`Retains`].
+    /// session gets no response. See [`Retains`] for the requests that wait for the commit.
     Retain,
     /// Application receipts, with the session's request number if it waits for the response.
     AppReceipts(Option<RequestNo>),
     /// A QoS 0 message that is logged as an event. No session waits for it.
     Event,
-    /// A record of which retained messages a session has yet to receive. Its later requests wait in
-    /// [`Retains`].
+    /// A record of which retained messages a session has yet to receive. Requests wait for it as for `Retain`.
     RetainedLeft,
     /// An update of whether the will may be published, after re-authentication. The response to AUTH waits
     /// for it.
@@ -379,8 +378,8 @@ impl Publisher<'_> {
     }
 
     pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
-        // Hold the requests for pages until this commits. Otherwise the tables could still list retained messages as
-        // unsent after the session has sent them.
+        // Hold the connection's requests for retained messages until this command commits. Otherwise the tables could
+        // still list messages as unsent after the session has sent them.
         self.state.retains.begin(conn);
         let pending = PendingPublish { conn, kind: PendingKind::RetainedLeft, size: left.size() };
         self.push_anyway(pending, terminal, PublishBody::RetainedLeft(left));
@@ -480,9 +479,8 @@ impl Publisher<'_> {
                     self.cx.count_dropped("taken-over");
                     self.transients.relayed(self.cx, conn, request, message.order);
                 }
-                // Of the refusals that get here, only `Unavailable` is ordered after the deliveries of the
-                // publisher's earlier messages. After any other refusal, this message could overtake those
-                // deliveries if it were relayed, so drop it.
+                // `Unavailable` arrives on the delivery stream, behind the publisher's earlier messages. Other refusals
+                // can overtake those messages, so relaying this one now could break their order. Drop it.
                 Err(reason)
                     if reason != RefuseReason::Unavailable
                         && self.link.cluster_has(Feature::LoggedRefusals) =>

@@ -42,8 +42,7 @@ impl Resume {
         let bound = bindings.iter().map(|((app, id), it)| it.report(*app, id.clone(), feed(&it.conn)));
         let overtaken = ends.overtaken().filter(|old| bindings.get(old.app, &old.terminal).is_none());
         let mut reports: Vec<BindingReport> = bound.chain(overtaken.cloned()).collect();
-        // Sort in the order in which the leader restores bindings. Hash order would also keep a simulation
-        // from being replayed.
+        // Sort in the order in which the leader restores bindings. Sorting also keeps simulated runs replayable.
         reports.sort_unstable_by_key(|report| (report.no, report.epoch));
         link.resume(reports, filters, self.in_flight, self.shared);
     }

@@ -68,8 +68,8 @@ impl RetainedAsks {
         }
     }
 
-    /// Passes a page to its session, or returns `answer` if it is for another kind of request. From level 8, the page
-    /// was read between push `after` and the next push.
+    /// Passes a page to its session, or returns `answer` if it is for another kind of request. From level 8, the
+    /// leader read the page after the push whose id is `after`, and before the next push.
     pub(super) fn answered(
         &mut self,
         cx: &mut Context,

@@ -70,7 +70,7 @@ struct Inputs {
     streams: Option<LinkStreams>,
 }
 
-/// Runs the hub until it is stopped or has drained, and then stops the shards.
+/// Runs the hub until [`Order::Stop`] or [`Action::Exit`], and then stops the shards.
 pub(crate) async fn run(hub: Hub, shards: mpsc::Receiver<Vec<ToHub>>, io: HubIo) {
     let inputs = Inputs { shards, streams: None };
     let mut driver =
@@ -177,12 +177,12 @@ impl Driver {
             }
             Action::StopBridges => bridges.stop(),
             Action::ReportBridges => {
-                // Read the states before the counters. When the leader sees a bridge as connected, it then
-                // also has the count of the messages that the bridge lost before.
+                // Read the states first, so that the counters of a bridge that is reported as connected include all
+                // messages that it lost before it connected.
                 let states = bridges.states();
                 self.hub.report_bridges(bridges.reports(), states);
             }
-            // The caller may have stopped waiting, after a second signal or its deadline.
+            // The caller may have stopped waiting.
             Action::Left => drop(self.on_left.take().map(|done| done.send(()))),
             Action::Exit => drop(self.on_exit.take().map(|done| done.send(()))),
         }

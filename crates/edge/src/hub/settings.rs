@@ -24,7 +24,7 @@ pub(super) struct Settings {
     applied: Arc<SharedSettings>,
     /// The settings that arrived before the Welcome on this link.
     announced: SharedSettings,
-    /// Whether the leader assumes that the TLS listeners are served.
+    /// Whether the leader assumes that the edge accepts connections on its TLS listeners.
     is_tls_advertised: bool,
 }
 

@@ -1,6 +1,6 @@
 //! Relays QoS 0 messages to and from the leader.
 //!
-//! Most are sent on the transient stream, after the shards of this edge have delivered them to local subscribers. A
+//! Most are sent on the transient stream, and the shards deliver them to this edge's subscribers without the hub. A
 //! message that needs a position in the log is sent in the publish lane, and the leader then relays it to this edge as
 //! to every other.
 

@@ -1,5 +1,5 @@
-//! Sends the lookups that clients need to the leader: metadata of pushes, recalls, profile changes and
-//! template values. An edge whose clients use none of these sends nothing.
+//! Sends lookups to the leader on behalf of clients: for metadata of pushes, recalls and template values, and to store
+//! profile changes. An edge whose clients use none of these sends nothing.
 //!
 //! Metadata is not cached, because it also says whether the push has been recalled. The edge remembers across
 //! links how far it has read the recalls, so that terminals that stay connected miss none.

@@ -1,4 +1,4 @@
-//! Sends the languages and time zones that terminals report to the leader.
+//! Forwards terminals' reports of their language or time zone to the leader.
 //!
 //! Only one batch is in flight at a time. That keeps a terminal's reports in order, and bounds an edge's log writes.
 

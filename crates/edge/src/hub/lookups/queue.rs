@@ -1,4 +1,4 @@
-//! Rate limits and queues the lookups that terminals request from the leader. Apps are served round-robin.
+//! Queues terminals' requests for lookups, with an optional rate limit per terminal. Apps are served round-robin.
 
 use std::collections::{BTreeMap, VecDeque};
 
