@@ -17,7 +17,7 @@ pub const INBOX_REQUESTS_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxRequest {
     pub caller: InboxCaller,
-    /// The `Origin` header, which the terminal's app must list.
+    /// The `Origin` header. If present, it must be one of the origins that the terminal's app allows.
     pub origin: Option<String>,
     pub call: InboxCall,
 }
@@ -92,7 +92,7 @@ pub enum InboxReply {
 pub enum InboxRefusal {
     /// The secret or credential is not valid for this call, or the client certificate is revoked.
     Unauthorized,
-    /// The terminal's app does not list the origin.
+    /// The terminal's app does not allow the request's `Origin`.
     Origin,
     /// The terminal's app does not use wakes, so the terminal gets no inbox secret. Also returned if the
     /// cluster's level is too low for the address's push service.
@@ -114,8 +114,8 @@ pub enum InboxRefusal {
 pub struct InboxPage {
     /// The urgent pushes, and then the others, each in dispatch order.
     pub pushes: Vec<InboxPush>,
-    /// The pushes in the request's `shown` list that the device must remove: those that are recalled or dismissed, or
-    /// that a dismissed push with the same collapse key follows.
+    /// The pushes in the request's `shown` list that the device must remove: each is recalled or dismissed, or a
+    /// later push with its collapse key was dismissed.
     pub recalled: Vec<PushId>,
     /// If set, more pushes may be owed, even if this page is empty.
     pub next: Option<After>,
@@ -127,7 +127,7 @@ pub struct InboxPush {
     pub id: PushId,
     /// The id under which the push is dispatched to this terminal.
     pub wave: PushId,
-    /// When the push was released, in milliseconds since the Unix epoch.
+    /// When the push was released or accepted, as in [`super::PushMetadata::time_ms`].
     pub time_ms: u64,
     /// When the push expires, in milliseconds since the Unix epoch.
     pub expires_at_ms: u64,

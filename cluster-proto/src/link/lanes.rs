@@ -41,8 +41,8 @@ impl Receipts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExchangeStep {
     pub no: TerminalNo,
-    /// The connection, as in [`super::Bind::bind_no`]. The step does not change a session that this connection
-    /// has lost.
+    /// The connection, as in [`super::Bind::bind_no`]. The step leaves the session unchanged if a newer
+    /// connection has taken it over.
     #[serde(rename = "connection")]
     pub bind_no: u64,
     pub packet_id: u16,
@@ -113,8 +113,7 @@ impl CopyPlace {
 }
 
 impl ExchangeStep {
-    /// Converts [`Step::BeginCopy`] to [`Step::Begin`], because levels below 9 record no Subscription
-    /// Identifiers.
+    /// Converts [`Step::BeginCopy`] to [`Step::Begin`], and leaves other steps unchanged.
     #[must_use]
     pub fn without_identifier(self) -> Self {
         match self.step {
@@ -153,7 +152,7 @@ pub struct Publish {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PublishBody {
-    /// A PUBLISH with QoS 1 or 2, which becomes a topic push. If it is retained, it is stored as such too.
+    /// A PUBLISH with QoS 1 or 2, which becomes a topic push. With RETAIN, it is also stored as a retained message.
     Push {
         /// The message, whose `kind` is `Topic`.
         message: Message,
@@ -169,7 +168,7 @@ pub enum PublishBody {
         /// The time to live in milliseconds; `None` for no expiry.
         ttl_ms: Option<u64>,
     },
-    /// The PUBREL of an exchange that a [`Self::Push`] began. PUBCOMP is written after the commit.
+    /// The PUBREL of an inbound QoS 2 exchange in a persistent session. PUBCOMP is written after the commit.
     #[serde(rename = "Release")]
     PubRel(Inbound),
     /// Application receipts for pushes that the terminal received.
@@ -246,9 +245,9 @@ pub struct Predecessor {
 }
 
 impl Predecessor {
-    /// The tables remember the refusals among this many of a lane's latest sequence numbers, which is twice
-    /// as many messages as an edge keeps. A more distant predecessor counts as refused. Apply depends on this
-    /// value.
+    /// The tables remember the refusals among this many of the publish lane's latest sequence numbers. A more distant
+    /// predecessor counts as refused. The value is twice an edge's limit on uncommitted messages. Apply depends on
+    /// this value.
     pub const DISTANCE_MAX: u32 = 128 * 1024;
     /// Stands for a predecessor that the edge knows to be refused.
     pub const REFUSED: Self = Self { distance: u32::MAX, index: 0 };
@@ -264,7 +263,7 @@ pub struct BundledPublish {
 }
 
 /// The options of a bundled message that is retained, or has QoS 2 in a persistent session. Every such message has
-/// them, even if all fields are `None`, because they add to the weight of its command. Needs [`crate::Level::V0_4`].
+/// them, even if all fields are `None`, because their presence adds to the command's weight. Needs level 9.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishOptions {
     /// As in [`PublishBody::Push`].
@@ -358,10 +357,10 @@ pub enum PublishOutcome {
     Accepted,
     /// The message has no subscribers, or application receipts name no known push (MQTT 5: 0x10).
     NoSubscribers,
-    /// The results of a [`PublishBody::Bundle`].
+    /// The results of a [`PublishBody::Bundle`] or [`PublishBody::BundleWith`].
     Each(BundleResults),
-    /// No result yet: precedes the response, and asks the edge to hold back acknowledgements because a subscriber's
-    /// backlog is full. Needs [`crate::Level::V0_4`].
+    /// Asks the edge to hold back acknowledgements, because a subscriber's backlog is full. The actual response
+    /// follows in another frame. Needs [`crate::Level::V0_4`].
     Delay {
         /// A bit for each message whose connection must wait. A message outside a bundle has the lowest bit.
         messages: u64,
@@ -445,11 +444,12 @@ pub struct Transient {
     /// If the leader sets this, the edge delivers the message to these members of shares, not to all of its
     /// subscribers.
     pub members: Option<Vec<TerminalNo>>,
-    /// An encoded [`Message`]. From [`crate::Level::V0_3`] on, an edge adds its order with [`Self::append_order`].
+    /// An encoded [`Message`]. From [`crate::Level::V0_3`] on, an edge appends the message's [`Order`] to it.
     pub body: Bytes,
 }
 
-/// The position of a QoS 0 message relative to pushes. Both fields are 0 until its publisher has used the log.
+/// The position of a QoS 0 message relative to pushes. Both fields are 0 until one of the publishing connection's
+/// QoS 0 messages has gone through the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// The message counts as published after this push. A subscription that was committed before this push

@@ -13,12 +13,12 @@ pub const LOOKUP_IDS_MAX: usize = 256;
 pub enum Lookup {
     /// The metadata of these pushes or waves.
     Metadata(Vec<PushId>),
-    /// Asks which of the pushes that each terminal displays are recalled.
+    /// Asks which of the pushes that each terminal displays are recalled or dismissed.
     Shown(Vec<(TerminalNo, Vec<PushId>)>),
-    /// Asks for the recalls after this position in the sequence of all recalls. The leader responds once
-    /// there is a new recall. For `None`, it responds at once with the current position.
+    /// Asks for the recalls and dismissals after this position, which is the `upto` of the last reply. The leader
+    /// responds once there is one. For `None`, it responds at once with the current position.
     Recalls(Option<u64>),
-    /// Compares what terminals report with their profiles, and commits what differs. An edge has one such request
+    /// Commits the languages and time zones that terminals report, if they have changed. An edge has one such request
     /// outstanding at a time, with at most [`LOOKUP_IDS_MAX`] reports.
     Profiles(crate::AppId, Vec<(TerminalNo, crate::profile::ProfileChange)>),
     /// For each pair, asks for those of the terminal's tags that the push's template uses. The id may be that
@@ -26,7 +26,7 @@ pub enum Lookup {
     Values(Vec<(TerminalNo, PushId)>),
 }
 
-/// The response to a [`Lookup`]. It travels among the deliveries, so a recall never overtakes older metadata.
+/// The response to a [`Lookup`]. It uses the deliver stream, so a recall never overtakes metadata read before it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum LookupReply {
     /// An entry for each requested id, without metadata if the push is purged.

@@ -5,7 +5,7 @@
 //!   │── control:  Hello ─────────────────────────────────────────►│
 //!   │◄──────────  Redirect (not the leader: try this address)     │
 //!   │◄──────────  Welcome (term, lease), Keys ────────────────────│
-//!   │── control:  Bindings, Filters, InFlight …, ResumeDone ─────►│  the leader rebuilds presence from these
+//!   │── control:  Bindings, Filters, InFlight …, ResumeDone ─────►│  the edge's resume
 //!   │◄──────────  Resumed                                         │
 //!   │── session:  Bind / Subscribe / Unsubscribe / Unbind / Pull ►│
 //!   │◄──────────  replies, by request number                      │
@@ -20,8 +20,8 @@
 //!
 //! Each purpose has its own stream, so that one cannot block another. The edge opens all streams except `deliver`, and
 //! writes a [`StreamHeader`] first, because QUIC does not announce a stream before its first byte. Frames are ordered
-//! only within a stream. A frame that must wait for another stream carries the sequence number to wait for
-//! (`after_receipts`).
+//! only within a stream. So a frame that must wait for receipts carries their sequence number, as in
+//! [`Bind::after_receipts`].
 //!
 //! # Lanes
 //!
@@ -65,7 +65,7 @@ pub enum StreamHeader {
     Receipts,
     /// Bidirectional: [`Fetch`] / [`Payload`].
     Payload,
-    /// Bidirectional: [`Transient`] both ways.
+    /// Bidirectional: [`Transient`]. From level 8 only the edge writes to it; the leader uses [`Deliver::Transient`].
     Transient,
     /// Unidirectional, opened by the leader: [`Deliver`].
     Deliver,

@@ -1,5 +1,4 @@
-//! Batches the pulls of many terminals into one frame, and the pages of their owed pushes into another. Needs
-//! [`crate::Level::V0_3`].
+//! Batches the pulls of many terminals into one frame, and their pages into another. Needs [`crate::Level::V0_3`].
 
 use serde::{Deserialize, Serialize};
 

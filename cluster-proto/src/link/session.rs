@@ -42,7 +42,7 @@ pub enum SessionRequestBody {
     },
     /// Requests a page of the retained messages for a subscription.
     Retained(RetainedAsk),
-    /// Requests data that a login needs. Sent only to a leader that has sent a login policy or
+    /// Looks up data for a login, or asks to admit it. Sent only to a leader that has sent a login policy or
     /// [`super::LeaderControl::HasSignOuts`].
     Login(Box<LoginAsk>),
     /// Like [`super::EdgeControl::Filters`], but no later request can overtake it. It gets no reply. Needs
@@ -87,7 +87,7 @@ pub struct RetainedAsk {
     pub app: AppId,
     /// A valid filter that is not shared.
     pub filter: String,
-    /// Messages that were stored with a push after this command number are omitted, because they are delivered live.
+    /// Omits the messages that a push stored after the command with this number: the subscription receives that push.
     /// The number comes from [`SessionReplyBody::Changed`], or is `u64::MAX` for all messages stored so far.
     pub upto: u64,
     /// The page starts after this topic; `None` for the first page.
@@ -201,13 +201,13 @@ pub struct Bind {
     pub clean_start: bool,
     /// The session expiry interval in seconds; 0 ends the session with the connection.
     pub session_expiry_s: u32,
-    /// Identifies the connection to the leader. It is unique within the edge's incarnation, and grows with
-    /// every bind. The leader thus recognises a resent bind, and does not report the session that this bind
-    /// created as present. It also keeps an older bind from taking the session from a newer one.
+    /// Identifies the connection within the edge's incarnation, and grows with every Bind. A resent Bind has the same
+    /// number, so it gets the same Session Present flag as the original. The number also keeps an older Bind of this
+    /// edge from taking the session from a newer one.
     #[serde(rename = "connection")]
     pub bind_no: u64,
-    /// The leader waits until the edge's receipts up to this sequence number are applied, so that acknowledged pushes
-    /// are not sent again.
+    /// The leader waits, with a timeout, until the edge's receipts up to this sequence number are applied, so that
+    /// acknowledged pushes are not sent again.
     pub after_receipts: u64,
     /// The will, which is stored with the session until it is published or discarded.
     pub will: Option<Will>,
@@ -226,7 +226,7 @@ pub enum WillFate {
 pub struct Unbind {
     pub app: AppId,
     pub terminal: TerminalId,
-    /// The binding's epoch. A newer binding is not affected.
+    /// The binding's epoch, or the default if the edge never received `Bound`. A newer binding is not affected.
     pub epoch: Epoch,
     /// The connection, as in [`Bind::bind_no`]. Its session is detached only if no newer connection holds it.
     #[serde(rename = "connection")]

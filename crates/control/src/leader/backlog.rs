@@ -18,7 +18,7 @@ use super::{
 pub(super) enum Oldest {
     /// The item became due at this log time.
     DueAt(u64),
-    /// The tables do not record when the item became due. A change of the number shows progress.
+    /// The time when the item became due is unknown, so the delay counts from the last change of this number.
     Undated(u64),
 }
 
@@ -64,7 +64,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::ContinueDeferred => tables.deferred_due().map(Oldest::Undated),
         // The pushes of these tasks are counted in the backlogs of `ReleasePushes` and `ExpirePushes`.
         PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
-        // This task's pushes count as collapsing, so they are in the backlog of `SettleLost`.
+        // `collapsing_after` also lists this task's pushes, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
         // These tasks have no queue in the tables.
         PeriodicTask::ForgetHanded | PeriodicTask::CountTotals => None,
@@ -109,8 +109,8 @@ impl Backlog {
     /// Returns each task's name, and how long its oldest item is overdue, minus the task's interval. An `Undated` item
     /// counts as due from the first call that saw it.
     ///
-    /// Time during which no leader could have done the work does not count. For example, after an outage, a
-    /// pause or a shortened retention, the delay starts at 0 even if the item is days old.
+    /// A delay never reaches back before this term, or before the last call that found the task without a backlog. So
+    /// after an outage, a pause or a shortened retention, it starts near 0 even if the item is days old.
     pub(super) fn overdue(
         &mut self,
         cx: &Context,
@@ -120,7 +120,7 @@ impl Backlog {
         let periodic_tasks = PeriodicTask::ALL
             .into_iter()
             .filter_map(|task| Some((task.name()?, oldest(task, cx, settling, seen), task.every_ms())));
-        // The following two tasks are run by the API and the control group, but also only on the leading node.
+        // Two more tasks run on the leading node, but outside the actor: one in the API and one in `raft-store`.
         let access = queued(cx, Queue::Token, 1)
             .or_else(|| cx.tables.access_due(cx.now.log_ms).then_some(Oldest::Undated(0)));
         let schedules = cx.tables.is_adjusting_schedules().then_some(Oldest::Undated(0));

@@ -10,7 +10,7 @@
 //!       ─► Bound (new epoch)
 //! ```
 //!
-//! As in a takeover, a Bind also waits for the edge of a connection whose disconnect event is not committed yet.
+//! An old connection on another edge is taken over even without a binding, if its disconnect event is still missing.
 
 use cluster_proto::{
     AppId, Feature, Incarnation, NodeId, SessionId, State, TerminalId, TerminalNo, TerminalSet,
@@ -82,7 +82,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Discards the terminal's waiting Bind if its link has closed and the old connection is still bound.
+    /// Discards the terminal's Bind in progress if its link has closed, it has not proposed `OpenSession`, and the old
+    /// connection is still bound.
     ///
     /// The edge repeats the Bind on its new link. If the repeat queued behind the original, the old
     /// connection's Unbind could be handled first. The repeat would then find no binding to take over, and
@@ -175,8 +176,8 @@ impl Binder<'_> {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
     }
 
-    /// Takes over a previous connection on an edge other than `by`, if it has no binding here and no disconnect event
-    /// in the tables. That happens if its edge has not resumed since a leader change, or its end is not committed yet.
+    /// Takes over a connection on an edge other than `by` that has no binding, but whose last logged event is its
+    /// connect. That happens if its edge has not resumed since a leader change, or its end is not committed yet.
     ///
     /// Returns the binding whose end the Bind must wait for, if any, so that the old connection's events precede the
     /// new one's.
@@ -312,7 +313,7 @@ impl Binder<'_> {
                     declined::filter_resumed(&self.cx.tables, key.0, no, &mut outbound);
                     quiet_gate::filter_resumed(self.cx, key.0, no, &mut outbound);
                 }
-                // The old session has ended, so release its shares' pushes even if this connection is never bound.
+                // Any old session has ended, so its shares must learn of that even if this connection is never bound.
                 if let Some(no) = numbered.filter(|_| !present) {
                     self.shares.member_rebound(self.cx, no, false);
                 }
@@ -325,8 +326,8 @@ impl Binder<'_> {
             Ok(_) | Err(Full | TooLarge | DiskFull | OldClusterRuns) => {
                 self.refuse(key, RefuseReason::Unavailable);
             }
-            // `OpenSession` may still be committed. The Bind stays in progress until a later entry is applied, so that
-            // the end of its connection is logged and no other Bind begins.
+            // `OpenSession` may still be committed. So keep the Bind in progress until a later entry is applied.
+            // Meanwhile an Unbind of this connection is logged, and the terminal's next Bind waits.
             Err(_) => {
                 let waiting = Waiting::Bind(key.0, key.1.clone());
                 self.cx.out.propose_until_applied(Command::own(CommandBody::Nothing), waiting);
@@ -336,7 +337,7 @@ impl Binder<'_> {
 
     /// Returns whether `OpenSession` must be proposed again, because the terminal number or session in its
     /// result no longer exists. A registration, deletion or sign-out may have removed them. The hint of that
-    /// change does not close this connection if it arrives before the connection is bound.
+    /// change cannot be relied on to close this connection, because the hint may arrive before the binding exists.
     fn must_reopen(&self, key: &Key, no: TerminalNo, session: Option<SessionId>) -> bool {
         let tables = &self.cx.tables;
         let has_lost_number = tables.terminal_no(key.0, &key.1) != Some(no);
@@ -505,8 +506,8 @@ impl Binder<'_> {
 
 /// Returns whether the credential was issued after the last applied entry.
 ///
-/// Such a Bind needs a commit, which succeeds only if this node still leads. Otherwise a new user may have
-/// signed in under a newer leader, and these outdated tables would give that user the previous user's pushes.
+/// A newer leader may have issued that credential to a new user, whom this node's outdated tables would give the
+/// previous user's pushes. So the Bind needs a commit, which succeeds only if this node still leads.
 fn is_newer_than_log(tables: &Tables, bind: &Bind) -> bool {
     bind.credential_issued_at > tables.true_ms(tables.applied().at_ms) / 1_000
 }

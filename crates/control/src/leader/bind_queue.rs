@@ -292,7 +292,7 @@ impl BindQueue {
         }
     }
 
-    /// Records that the binding that a Bind is replacing has been given a temporary number.
+    /// Updates the previous binding in [`Stage::Opening`] when that binding is given the temporary number `no`.
     pub(super) fn numbered(&mut self, key: &Key, no: TerminalNo) {
         if let Some(Job { stage: Stage::Opening(Some((who, _))), .. }) = self.jobs.get_mut(key) {
             *who = Who::Numbered(no);

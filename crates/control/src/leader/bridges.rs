@@ -1,5 +1,5 @@
-//! Assigns each bridge to an edge. A bridge stays on its edge while that edge is in service, unless outbound traffic is
-//! paused.
+//! Assigns each bridge to an edge. A bridge stays on its edge while that edge is live and neither stopping nor
+//! drained. While outbound traffic is paused, no bridge is assigned.
 //!
 //! Bridges are placed or moved only when every edge is live or declared dead. An MQTT 3.1.1 bridge needs an edge of
 //! level 8 or higher.
@@ -68,8 +68,8 @@ impl Bridges {
         }
     }
 
-    /// Warns about each of a bridge's loss counts that has risen since the last warning. A new leader warns about each
-    /// count once.
+    /// Warns about each of a bridge's loss counts that has risen since its last warning, at most every `LOG_EVERY_MS`.
+    /// A new leader first warns about all stored counts.
     fn log_losses(&mut self, cx: &Context, bridge: &Bridge) {
         let logged = self.logged.entry(bridge.terminal.clone()).or_default();
         let now_ms = cx.now.log_ms;

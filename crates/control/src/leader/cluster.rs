@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The leader responds to heartbeats only for this long after a quorum has last confirmed it, so that an isolated
-/// leader renews no lease.
+/// leader soon stops renewing the edges' leases.
 pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() as u64;
 
 #[derive(Debug)]
