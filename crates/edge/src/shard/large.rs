@@ -1,4 +1,4 @@
-//! Enforces the limits on the size of packets.
+//! Reserves memory for large packets, and logs the packets that are too large.
 //!
 //! A packet beyond the default size limit is read only once its whole length is reserved in the edge's
 //! [memory budget](crate::large_budget). Otherwise several partly read packets could exhaust the budget, and none
@@ -47,8 +47,8 @@ impl<T: Transport> Shard<T> {
         self.arm(slot);
     }
 
-    /// Frees the memory reservation of a large PUBLISH that has fully arrived. If its payload then waits for
-    /// the leader, that is charged to the budget separately.
+    /// Frees the memory reservation of a large PUBLISH that has fully arrived. A payload that then waits for
+    /// the leader is charged to the budget separately.
     #[inline]
     pub(super) fn end_arrival(&mut self, slot: u32, len: usize) {
         if len > MQTT_PACKET_LEN_DEFAULT

@@ -44,7 +44,7 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Reads from a connection that was taken over, only once per call so that other connections get their
-    /// turn. Closes the connection once there is nothing more to read, or after `LAST_READS_MAX` reads.
+    /// turn. Closes the connection once nothing more can be read or decoded, or after `LAST_READS_MAX` reads.
     pub(super) fn read_after_takeover(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let left =

@@ -26,8 +26,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Disconnects a terminal, and refers it to another edge's listener if one is known. That listener is of the same
-    /// kind, so that TLS is never replaced by plaintext.
+    /// Disconnects a terminal, and refers it to another edge's listener if one is known. That listener has the URL
+    /// scheme by which the terminal connected, so that TLS is never replaced by plaintext.
     pub(super) fn send_away(&mut self, slot: u32) {
         self.handle_waiting_disconnect(slot);
         let kind = self.connections.get(slot as usize).map(|connection| connection.socket.kind());

@@ -1,4 +1,4 @@
-//! The part of a shard's state that belongs to one link to a leader.
+//! The part of a shard's state that depends on the cluster to which the edge is linked.
 
 use std::{collections::HashMap, sync::Arc};
 

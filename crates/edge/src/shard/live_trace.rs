@@ -1,4 +1,4 @@
-//! Emits a shard's events for live traces of a terminal or a push. Nothing here is called while no trace is open.
+//! Emits a shard's events for live traces of a terminal or a push. This code runs only while a trace is open.
 
 use std::borrow::Borrow;
 
@@ -32,11 +32,11 @@ pub(super) struct HeldConnect {
     serial: u64,
     /// A description of the peer's address and the CONNECT's options.
     summary: String,
-    /// A description of the password, checked as a credential of this cluster.
+    /// The result of checking the password or Authentication Data as a credential of this cluster, as text.
     credential: String,
     /// The terminal that the client id, credential or certificate names.
     terminal: Option<TerminalId>,
-    /// The traced app that the CONNECT's user name selects. Without a user name or login steps, that is `default`.
+    /// The traced app whose name is the user name, or is `default` if there is no user name and no login step applies.
     named_app: Option<AppId>,
 }
 

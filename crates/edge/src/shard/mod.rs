@@ -1,8 +1,8 @@
 //! A shard: the state machine for a set of connections, with their sessions and subscriptions.
 //!
-//! [`Shard`] takes the time as an argument, reaches terminals only through a [`Transport`], and batches its messages
-//! for the hub and the other shards. [`run`] drives it on a thread of its own, so it needs no locks. [`crate::stepped`]
-//! drives it one step at a time.
+//! [`Shard`] takes the time as an argument, reaches terminals only through a [`Transport`], and collects its messages
+//! for the hub and the other shards. [`run`] drives it on a thread of its own, and [`crate::stepped`] one step at a
+//! time. It works in *batches*: it handles some inbox messages, ready sockets or timers, and then writes the output.
 //!
 //! - [`connection`]: the state of one terminal's connection, which is kept in [`slots`].
 //! - [`ready`]: the queue of connections to serve.
@@ -10,7 +10,7 @@
 //! - [`act`]: performs the actions that sessions request.
 //! - [`publishing`]: forwards what terminals publish.
 //! - [`to_hub`]: merges publishes and receipts for the hub.
-//! - [`stalled`]: handles connections that make no progress.
+//! - [`stalled`]: handles connections whose decoding is paused.
 //! - [`last_packets`]: reads the remaining input of a connection that is taken over, kicked or redirected.
 //! - [`admit`]: authenticates and authorises connections.
 //! - [`settings`]: follows changes of the limits and of the rules for client certificates.
@@ -135,7 +135,7 @@ const TICK_MS: u64 = 1_000;
 /// While this many messages wait for a busy hub, further QoS 0 messages are not passed to the hub, unless their session
 /// waits for the hub's response.
 const GATHERED_TRANSIENT_MAX: usize = 16 * 1024;
-/// A bundle of terminals' messages for the log may wait for more while it has fewer than this many.
+/// Under load, a bundle of fewer than this many messages and PUBRELs waits for more before it goes to the hub.
 const SMALL_BUNDLE: usize = 8;
 
 type Actions = Vec<Action<Outgoing>>;
@@ -144,7 +144,6 @@ pub(crate) struct Shard<T> {
     index: u16,
     shared: Arc<EdgeShared>,
     limits: Arc<Limits>,
-    /// The configuration for new sessions.
     session_config: Arc<SessionConfig>,
     recheck: settings::Recheck,
     connections: Slots<Connection<T>>,

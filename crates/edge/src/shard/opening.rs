@@ -35,8 +35,8 @@ use crate::{
 };
 
 const REQUEST_READ_LEN: usize = 2 * 1024;
-/// The maximum frame length, which fits the largest MQTT packet. Frames are not buffered, and an oversized packet is
-/// refused by its own header, with a reason code.
+/// The maximum length of a WebSocket frame, which fits the largest packet that MQTT allows. No lower limit is needed:
+/// frames are not buffered, and the decoder refuses an oversized packet once it has the packet's header.
 const FRAME_LEN_MAX: u64 = (1 << 28) + 4;
 
 /// The settings and shared state with which a listener's connections are opened.

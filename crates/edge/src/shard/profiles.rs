@@ -7,7 +7,7 @@ use super::{GATHERED_TRANSIENT_MAX, Shard, Transport};
 use crate::messages::{ConnId, ProfileReport, ToHub};
 
 impl<T: Transport> Shard<T> {
-    /// Forwards a report. Like other QoS 0 messages, one with QoS 0 is dropped if the hub is behind.
+    /// Forwards a report. A report with QoS 0 is dropped if the hub is behind.
     pub(super) fn report_profile(&mut self, slot: u32, request: Option<RequestNo>, change: ProfileChange) {
         let Some(no) = self.no_of(slot) else { return };
         if request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX {
@@ -22,7 +22,7 @@ impl<T: Transport> Shard<T> {
             return;
         }
         self.with_session(conn.slot, |session, at, out| session.handle_published(at, request, result, out));
-        // Handling the packets that waited may have added QoS 0 messages to the burst.
+        // The session may have handled deferred packets, which can add QoS 0 messages to the burst.
         self.deliver_burst();
         self.resume_reading(conn.slot);
         self.deliver_burst();

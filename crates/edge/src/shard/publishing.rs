@@ -16,7 +16,7 @@ use crate::{
 /// The state that keeps one connection's messages in order, whether or not they go through the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Published {
-    /// The position among the pushes that the connection's QoS 0 messages get when they bypass the log.
+    /// How the connection's QoS 0 messages are ordered relative to pushes, when those messages bypass the log.
     pub(super) order: Order,
     /// The number of unanswered requests in the publish lane that the connection's end must wait for.
     pub(super) uncommitted: u32,

@@ -19,7 +19,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Forwards a list of shown pushes. Like other QoS 0 messages, one with QoS 0 is dropped if the hub is behind.
+    /// Forwards a list of shown pushes. A list that was published with QoS 0 is dropped if the hub is behind.
     pub(super) fn check_shown(&mut self, slot: u32, request: Option<RequestNo>, pushes: Vec<PushId>) {
         let Some(no) = self.no_of(slot) else { return };
         if request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX {
@@ -44,7 +44,7 @@ impl<T: Transport> Shard<T> {
             self.with_session(conn.slot, |session, at, out| {
                 session.handle_published(at, request, result, out)
             });
-            // Handling the packets that waited may have added QoS 0 messages to the burst.
+            // The session may have handled deferred packets, which can add QoS 0 messages to the burst.
             self.deliver_burst();
             self.resume_reading(conn.slot);
             self.deliver_burst();

@@ -32,7 +32,7 @@ use crate::{
     shared::EdgeShared,
 };
 
-/// The maximum number of inbox batches that are handled before sockets are written. Their output shares one write.
+/// The most inbox batches that are handled before sockets are written, and the most bridge connections added per turn.
 const BATCHES_MAX: usize = 64;
 const TICK: Duration = Duration::from_millis(TICK_MS);
 /// How long a bundle is collected under load. The poller rounds the wait up to whole milliseconds.
@@ -118,7 +118,7 @@ impl Driver {
         self.shard.record_latencies(clock::now_ms);
     }
 
-    /// Handles as many batches as the inbox can hold. The limit is this high because other shards drop their
+    /// Handles up to a full inbox of batches. The limit is this high because other shards drop their
     /// QoS 0 messages for this shard while its inbox is full.
     fn receive(&mut self, cx: &mut Context<'_>) -> Flow {
         for _ in 0..self.inbox.max_capacity().div_ceil(BATCHES_MAX) {

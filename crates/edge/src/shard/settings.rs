@@ -1,7 +1,7 @@
 //! Follows changes of the limits, and closes the connections that new rules for client certificates do not admit.
 //!
 //! Such a connection is closed as if the server were unavailable, not as unauthorised, so that the terminal
-//! reconnects. It may have a certificate that its first handshake did not ask for.
+//! reconnects. The terminal may have a valid certificate that the handshake under the old rules did not ask for.
 
 use std::{mem, sync::Arc};
 
@@ -17,7 +17,7 @@ const VERIFIED_TOGETHER_MAX: usize = 16;
 pub(super) struct Recheck {
     /// The version of the client certificate rules at the last check; `None` if TLS is not served.
     rules_no: Option<u32>,
-    /// The connections whose chains have yet to be verified.
+    /// The connections whose certificate chains have yet to be verified.
     slots: Vec<u32>,
     /// The number of closed connections that have not been logged yet.
     closed: usize,
@@ -93,7 +93,7 @@ impl<T: Transport> Shard<T> {
         self.verify_some();
     }
 
-    /// Verifies the next chains. Verifying all at once would stall a shard with many terminals for many seconds.
+    /// Verifies some of the waiting certificate chains. Verifying all at once could stall the shard for many seconds.
     pub(super) fn verify_some(&mut self) {
         let tls = self.shared.terminal_tls();
         let rest = self.recheck.slots.len().saturating_sub(VERIFIED_TOGETHER_MAX);

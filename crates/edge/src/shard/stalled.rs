@@ -1,5 +1,5 @@
-//! Handles *stalled* connections, whose decoding is paused. They wait for the leader, for a rate limit, for memory
-//! or for their terminal to read.
+//! Handles *stalled* connections: live ones whose decoding is paused. They wait for the leader, for a rate limit,
+//! for memory or for their terminal to read.
 
 use bytes::BytesMut;
 use fabric_core::mqtt::CloseCause;
@@ -30,7 +30,7 @@ impl<T: Transport> Shard<T> {
             connection.has_stalled_long = connection.paused_until_ms().is_none();
             return self.handle_out_of_turn(slot);
         }
-        // Try a write: a full socket accepts bytes long before it is reported writable, which shows progress.
+        // Try a write to detect progress, because a full socket accepts bytes long before it is reported writable.
         (connection.blocked, connection.dirty) = (false, true);
         self.write(slot);
         let Some(connection) = self.connections.get(slot as usize) else { return };

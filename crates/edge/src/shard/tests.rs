@@ -494,7 +494,7 @@ async fn no_terminal_is_bound_before_the_edge_has_the_login_policy() {
 /// The fixed header of a QoS 0 PUBLISH of exactly [`MQTT_PACKET_LEN_MAX`] bytes.
 const LARGEST_PUBLISH: [u8; 5] = [0x30, 0xfb, 0xff, 0xff, 0x07];
 
-/// Returns a shard with the highest setting for packets, in a cluster of this level.
+/// Returns a shard with the highest packet size limit, in a cluster of this level.
 fn shard_for_large_packets(level: Level) -> Shard<Socket> {
     let session = SessionConfig { packet_len_max: MQTT_PACKET_LEN_MAX as u32, ..SessionConfig::default() };
     let shard = shard(Limits { session, ..Limits::default() });

@@ -76,7 +76,7 @@ pub(super) fn add_publish(
     message: &Message,
     is_chained: bool,
 ) {
-    // The bundle after a full one is likely to become as large.
+    // Preallocate the bundle that follows a full one, because it is likely to become as large.
     if let Some(ToHub::Bundle(full)) = to_hub.last()
         && full.messages.is_full()
     {

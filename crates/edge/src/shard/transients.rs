@@ -11,10 +11,10 @@ use crate::{
 };
 
 impl<T: Transport> Shard<T> {
-    /// Delivers a push to the best-effort subscribers, which are not in its audience because only this edge
-    /// knows them. Skips the terminals for which `is_target` is true: they get the push with status, even if
-    /// the subscription that put them in the audience has since ended. Also skips the `muted` terminals,
-    /// which are in their quiet hours.
+    /// Delivers a copy of a push to the terminals with a matching best-effort subscription. Skips those for which
+    /// `is_target` is true: they are in the push's audience, and get it with status. Also skips the sessions that
+    /// [await their first confirmation](fabric_core::mqtt::Session::awaits_first_confirmation), and the `muted`
+    /// terminals, which are in their quiet hours.
     pub(super) fn deliver_best_effort(
         &mut self,
         push: PushId,
@@ -51,7 +51,8 @@ impl<T: Transport> Shard<T> {
         self.burst.push(message);
     }
 
-    /// Delivers the burst. More output may follow in this batch, so a socket is written only if its output has no room.
+    /// Delivers the burst. More output may follow in this batch, so a socket is written only if its output has
+    /// reached [`TRANSIENT_ROOM`].
     pub(super) fn deliver_burst(&mut self) {
         self.deliver_burst_and(|_, _| {});
     }

@@ -1,8 +1,8 @@
 //! Decides when an edge refuses and disconnects its terminals, because it is drained, is shutting down or can
 //! reach no control node.
 //!
-//! Normally the leader sets the pace ([`super::pace`]). The edge itself only spreads its disconnects evenly to meet its
-//! deadline, and uses a fixed pace when no leader instructs it.
+//! Normally the leader orders the disconnects ([`super::pace`]). Only an edge that is shutting down or isolated also
+//! disconnects terminals by itself: evenly until its deadline, and at a minimum rate if no leader sets the pace.
 
 use cluster_proto::{
     EdgeMs,
@@ -11,9 +11,9 @@ use cluster_proto::{
 
 /// The interval between rounds of disconnects on an edge that is shutting down or reaches no control node.
 const TICK_MS: u64 = 100;
-/// The minimum number of terminals to disconnect per tick when no leader sets the pace.
+/// The minimum number of terminals to disconnect every `TICK_MS` when no leader sets the pace.
 const UNLED_PER_TICK: u64 = AT_ONCE;
-/// How long a stopping edge waits for a leader before it uses the fixed pace. Waiting is worthwhile, because
+/// How long a stopping edge waits for a leader before `UNLED_PER_TICK` applies. Waiting is worthwhile, because
 /// a disconnected terminal cannot reconnect while there is no leader.
 const LEADER_AWAITED_MS: u64 = 3_000;
 /// The time within which an edge disconnects all its terminals after [`Guidance::Isolated`], unless it is shutting

@@ -336,7 +336,7 @@ impl EdgeLink {
 
     /// Reports the edge's state to the leader, in response to [`EdgeOutput::Welcomed`].
     ///
-    /// Adds the result of `Outbox::uncommitted` to `in_flight`. A share's receipt has the share's number, so the
+    /// Adds the pushes with uncommitted receipts to `in_flight`. A share's receipt has the share's number, so the
     /// reported sets may contain shares as well as terminals.
     pub fn resume(
         &mut self,
@@ -395,7 +395,7 @@ impl EdgeLink {
     }
 
     /// Like [`Self::publish`], but queues the command even if the lane is full. The caller must bound these
-    /// commands itself. For example, neither version of MQTT can refuse PUBREL, but each publisher has a bounded
+    /// commands itself. For example, MQTT has no way to refuse a PUBREL, but each publisher has a bounded
     /// number of open exchanges.
     pub fn publish_anyway(&mut self, build: impl FnOnce(u64) -> Publish) -> u64 {
         let seq = self.publishes.push_anyway(build);

@@ -1,4 +1,4 @@
-//! Numbers the edge's incarnations, so that no two processes share one.
+//! Numbers and starts the edge's incarnations, and gives up one whose number an earlier process may have used.
 
 use cluster_proto::{EdgeMs, Incarnation, link::Welcome};
 

@@ -17,7 +17,7 @@ pub(super) const REFUSED_PAUSE_MS: u64 = 5_000;
 pub(super) const REDIRECTS_MAX: u32 = 3;
 
 impl EdgeLink {
-    /// Restarts the backoff: the current and the next delay between two attempts to find a leader are the shortest.
+    /// Restarts the backoff at its shortest delay, and cuts a running backoff delay to that length.
     pub fn reset_backoff(&mut self, now_ms: EdgeMs) {
         self.backoff.reset();
         // Does not shorten a remaining wait that exceeds the longest backoff, because such a wait follows a refusal.
