@@ -4,10 +4,10 @@
 //! For all others, apply replaces it at once. The tables record the unfinished work, so periodic tasks can
 //! continue it.
 //!
-//! A terminal that is still pulling its backlog counts as having the push in flight, because its pulls
-//! continue while the command is being committed. A terminal that connects during that time waits at the
-//! first push that may be replaced. Later commands count it as pulling, so a stream of collapses cannot keep
-//! it waiting.
+//! A terminal that is still pulling its backlog counts as having the push in flight, because its pulls continue while
+//! the command is being committed. If a terminal connects during that commit, its pulls wait at the first push that may
+//! be replaced. Later collapse commands see that it is pulling and withhold nothing from it, so a stream of collapses
+//! cannot keep it waiting.
 
 use cluster_proto::{PushId, TerminalSet};
 use raft_store::{Command, CommandBody, ProposeError};

@@ -15,8 +15,8 @@ use super::{
 /// The most rows of the connected set in which one command adds terminals, and the most in which it removes terminals.
 /// Apply rewrites each row.
 const ROWS_MAX: usize = 1_024;
-/// The most terminals that one command adds, and the most that it removes. Each costs apply one bit, and the leader a
-/// few lookups.
+/// The most terminals that one command adds, and the most that it removes. Each terminal costs one bit in the tables,
+/// and a few lookups in the leader.
 const CHANGES_MAX: usize = 32 * 1_024;
 
 #[derive(Debug)]
@@ -101,8 +101,8 @@ impl Connected {
         }
     }
 
-    /// Removes a terminal from `unreported`, and returns whether it was there. If so, it leaves the connected set
-    /// unless `is_bound`, and the caller must log its connection as lost unless all edges have reported.
+    /// Removes a terminal from `unreported`, and returns whether it was there. If it was there and has no binding, it
+    /// is also queued for removal from the connected set.
     pub(super) fn take_one_unreported(&mut self, no: TerminalNo, is_bound: bool) -> bool {
         let is_unreported = self.unreported.remove(no);
         if is_unreported && !is_bound {

@@ -10,8 +10,8 @@ use super::{event::Now, output::Output, timeouts::Timeouts, timings::Timings};
 /// The settings that the leader applies. All but the timeouts may change during a term.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The setting `push.ttl_max`, in milliseconds. It limits a PUBLISH's Message Expiry Interval. For a PUBLISH
-    /// without one, see `publish_lifetime_ms`.
+    /// The setting `push.ttl_max`, in milliseconds. It limits how long a PUBLISH with a Message Expiry Interval stays
+    /// pending. For a PUBLISH without one, see `publish_lifetime_ms`.
     pub ttl_max_ms: u64,
     /// How long settled pushes are kept, in milliseconds.
     pub retention_ms: u64,
@@ -28,7 +28,7 @@ pub struct Settings {
 pub(super) struct Term {
     pub(super) leader: NodeId,
     pub(super) number: u64,
-    /// The last push accepted before this term. Only this leader has dispatched later ones.
+    /// The last push accepted before this term. No earlier leader has dispatched a later one.
     pub(super) inherited: PushId,
     /// The settings as of the last [`Context::read_settings`].
     pub(super) settings: Settings,
@@ -43,7 +43,7 @@ pub(super) struct Context {
     pub(super) timings: Timings,
     /// Whether a restore or recovery has paused delivery: no push is dispatched, and no pull is served.
     pub(super) is_delivery_paused: bool,
-    /// This leader cannot read the keys of some push services, and may yield to a node that can.
+    /// This leader cannot read the keys of some push services, and may pass the leadership to a node that can.
     pub(super) yields_for_keys: bool,
     live_settings: Live<Settings>,
 }

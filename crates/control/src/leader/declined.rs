@@ -185,8 +185,7 @@ impl Declined {
         let mut work = STEP_WORK;
         search.advance(&cx.tables, handed, &mut work);
         while work > 0 {
-            // Withdraw from the back of each queue first. Withdrawing its head would let the edge write the
-            // next push.
+            // Withdraw from the back of each queue first. Withdrawing the front push would let the edge write the next.
             let Some(((_, push), terminals)) = search.found.pop_last() else { return };
             work = work.saturating_sub(PUSH_WORK + terminals.len());
             for (node, targets) in roster.split(&terminals) {
@@ -239,8 +238,9 @@ impl Declined {
         });
     }
 
-    /// Proposes the queued drops; a push that may have been written is settled as sent instead. Does nothing until all
-    /// possible writes are known, because a terminal may have another connection at an edge that has not resumed.
+    /// Proposes the queued drops; a push that may have been written is settled as sent instead. Does nothing until
+    /// every edge has resumed and all loss commands are applied, because only then is it known what may have been
+    /// written.
     pub(super) fn settle(
         &mut self,
         cx: &mut Context,

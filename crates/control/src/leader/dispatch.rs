@@ -289,7 +289,7 @@ impl Dispatcher<'_> {
     }
 
     /// Dispatches a push from the tables, but drops it for the connected terminals that have opted out since its
-    /// release. The search that followed their opt-out found only the pushes in flight.
+    /// release. [`super::declined`] has missed this push, because it searches only the pushes in flight.
     fn dispatch_late(&mut self, push: &AcceptedPush) {
         if self.state.waits || push.message.kind != PushKind::Identity {
             return self.dispatch(push);
@@ -379,8 +379,8 @@ impl Dispatcher<'_> {
     }
 
     /// Returns the message if it must be sent along with its push, rather than fetched by the edge. That applies to
-    /// small messages, and to those without a pending terminal, which may not be stored. It also applies if the edge
-    /// has best-effort subscribers, which have no queue to keep the order during a fetch.
+    /// small messages, and to those without a pending terminal, which the tables might not store. It also applies if
+    /// the edge has best-effort subscribers, which have no queue to keep the order during a fetch.
     fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
         let Message { app, topic, payload, .. } = &*push.message;
         let has_best_effort =
@@ -503,7 +503,7 @@ fn send(
     message: Option<&Message>,
     timing: Option<Timing>,
 ) {
-    // An edge without a link gets its missing pushes when it resumes.
+    // If the edge is not live, its terminals pull the push after it has resumed.
     let Some(edge) = edges.get(node) else { return };
     let Some(link) = edge.live_link() else { return };
     let targets_marked = match edge.knows_marks(|| Some(push.message.kind)) {

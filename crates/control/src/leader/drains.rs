@@ -133,7 +133,7 @@ impl Drains {
     }
 
     /// Returns whether every edge is drained or shutting down, in which case the drained ones keep serving terminals.
-    /// An unlinked edge counts until it is declared dead. Otherwise every leader change would reopen the drained edges.
+    /// An edge without a link still counts as serving. Otherwise every leader change would reopen the drained edges.
     fn is_suspended(&self, edges: &Edges) -> bool {
         !edges.iter().any(|(node, edge)| edge.stays() && !self.orders.drains.contains_key(&node))
     }

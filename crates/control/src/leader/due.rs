@@ -70,8 +70,8 @@ pub(super) fn expire_costly(
     expire(cx, flight, PeriodicTask::ExpireCostly, vec![push]).map(|(body, waiting)| (push, body, waiting))
 }
 
-/// Returns the cost of finding the last wave of a push, if its expiry must release that wave first. That
-/// happens only for a push scheduled at a local time; otherwise the cost is 0.
+/// Returns [`rows_of_resolving`] if the expiry of a push must first release its last wave, and 0 otherwise. Only a push
+/// with a local time and a fallback needs that release.
 fn rows_of_last_release(cx: &Context, push: PushId) -> Option<u64> {
     if cx.tables.expiry_releases(push, cx.now.log_ms) { rows_of_resolving(cx, push) } else { Some(0) }
 }
@@ -89,7 +89,7 @@ fn expire(
     Some((CommandBody::ExpirePushes { pushes }, Waiting::Expired(task, due)))
 }
 
-/// Estimates from the size of its audience how many of a step's [`ROWS_PER_STEP_MAX`] rows a push uses.
+/// Estimates how many of a step's [`ROWS_PER_STEP_MAX`] rows a push uses, from the size of its audience.
 pub(super) fn rows_of(cx: &Context, push: PushId) -> u64 {
     let audience = cx.tables.counts(push).map_or(0, |counts| counts.audience);
     rows_of_push(audience) * if audience > LARGE_SETS_FROM { ROWS_PER_LARGE_SET } else { 1 }
@@ -101,8 +101,8 @@ pub(super) fn rows_of_resolving(cx: &Context, push: PushId) -> Option<u64> {
     cx.tables.late_audience_rows(push).map(|rows| (rows + cx.tables.zone_rows(push)) * WEIGHT_OF_RESOLVING)
 }
 
-/// Returns the command that hands over pushes whose fallback deadline has passed. A deadline first waits for the
-/// receipts from before it; otherwise a terminal that acknowledged in time would be handed over.
+/// Returns the command that hands over pushes whose fallback deadline has passed. Each deadline is processed late
+/// enough for earlier receipts to arrive, so that a push acknowledged in time is not handed over.
 pub(super) fn hand_over(cx: &Context, edges: &Edges, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
     let wait_ms = match edges.longest_silence_ms(cx.now) {
         Some(silence_ms) => silence_ms + RECEIPTS_LAG_MS,
@@ -162,8 +162,8 @@ pub(super) fn purge_publishes(cx: &Context, limit: u32) -> Option<CommandBody> {
     Some(CommandBody::PurgePublishes { settled_before_ms, limit })
 }
 
-/// Returns a command that purges no push, but frees temporary numbers. A number can be reused only after the
-/// pushes that may refer to it are purged, and one purge frees at most `limit` numbers.
+/// Returns a command that purges no push, but frees temporary numbers. Purging pushes frees the numbers that they may
+/// refer to, but only up to `limit` per command, so some may be left over.
 pub(super) fn free_numbers(cx: &Context, limit: u32) -> Option<CommandBody> {
     cx.tables.numbers_due().map(|_| CommandBody::PurgePushes { settled_before_ms: 0, limit })
 }

@@ -8,12 +8,10 @@
 //!   └► declared dead, when its lease is over
 //! ```
 //!
-//! If a tick comes a second or more after the previous one, this process was stalled and could not hear the
-//! edges. The leader then restarts every edge's silence timer.
+//! If a tick comes a second or more after the previous one, this process was stalled and could not hear the edges. The
+//! leader then restarts the silence timer of every linked edge.
 //!
-//! Heartbeats renew an edge's lease only while a quorum confirms the leader. If Raft traffic has not done so
-//! for 750 ms, the actor proposes an empty entry. A confirmation stays valid for longer than an election
-//! takes, because a slow follower may respond only once a second.
+//! The responses to heartbeats, which renew an edge's lease, are sent by [`super::cluster`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -42,7 +40,8 @@ use super::{
 };
 
 pub(super) const HEARTBEAT_MS: u64 = 500;
-/// The silence after which a link is closed. The edge, which gets no responses, has abandoned the link by then.
+/// The leader closes a link after this long without a control frame. If the link is broken, the edge has already
+/// abandoned it by then, because its heartbeats got no response.
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
 /// A gap this long between ticks means that this process was stalled, and could not receive frames.
 const STALLED_MS: u64 = 1_000;
@@ -217,7 +216,7 @@ impl Edge {
         self.public_listeners().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
     }
 
-    /// Returns the reported listeners, under the name of the public certificate where the edge advertises one.
+    /// Like `served_listeners`, but with each address replaced by its public (ACME) one, if the edge has reported any.
     pub(super) fn public_listeners(&self) -> Option<Vec<(ListenerKind, String)>> {
         let listeners = self.served_listeners()?.into_iter();
         Some(listeners.map(|(kind, address)| (kind, self.public_tls.public_address(&address))).collect())

@@ -98,10 +98,10 @@ pub enum Event {
     /// Cluster-wide state changed, such as the level, the settings or the delivery pause.
     AgreementChanged,
     Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
-    /// Hints about credentials, keys, attributes, deletions or ended sessions were lost. The leader closes all links,
-    /// so edges catch up when they resume.
+    /// Hints were lost about revocations, sign-outs, deletions, keys, attributes, or registrations that ended a
+    /// session. The leader closes all links, so that edges catch up when they resume.
     CredentialsUnknown,
-    /// Hints of registrations that ended no session were lost.
+    /// Hints of registrations were lost. None of those registrations ended a session.
     RegistrationsUnknown,
     /// Hints of opt-outs were lost: any connected terminal may have opted out.
     OptOutsUnknown,
@@ -153,8 +153,8 @@ pub enum Question {
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<ProposalResult>),
     /// Cancels these pushes for one terminal.
     LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<ProposalResult>),
-    /// Returns the pushes that these terminals may have received, for a command that changes their users. The caller
-    /// closes the first channel once it has queued that command.
+    /// Returns the pushes in flight to these terminals, for a command that may sign out, delete or register them. The
+    /// caller closes the first channel once it has queued that command.
     ChangeUsers(TerminalSet, oneshot::Sender<()>, oneshot::Sender<HandedPushes>),
     /// Returns a terminal's edge, and whether the push may be in flight to that terminal.
     InFlightStatus(AppId, TerminalId, PushId, oneshot::Sender<InFlightStatus>),

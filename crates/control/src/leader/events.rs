@@ -1,5 +1,5 @@
-//! Sends edges each app's choice of which terminal events to record. The leader applies the choice to the QoS 1 and 2
-//! messages that it gets anyway, and edges apply it to all other events.
+//! Tells the edges which terminal events each app has chosen to record. The leader itself selects among QoS 1 and 2
+//! messages, because it receives all of them. The edges select all other events.
 
 use cluster_proto::{AppId, Level, event::Choices, link::LeaderControl};
 use fabric_core::subscriptions::filter;

@@ -159,8 +159,8 @@ impl<'a> InFlightPushes<'a> {
     }
 }
 
-/// Returns those of `terminals` whose earlier connections may have written `push` without the tables recording it. The
-/// result is empty unless the push is from before level 9.
+/// Returns those of `terminals` to whose earlier connections `push` may have been written without a record in the
+/// tables. The result is empty unless the push is from before level 9.
 pub(super) fn written_without_record(
     cx: &Context,
     handed: &InFlightDeliveries,

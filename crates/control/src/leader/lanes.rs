@@ -135,7 +135,7 @@ impl Lanes {
         let is_bound = bound.is_some_and(|(_, b)| b.epoch == epoch && b.edge == origin.edge);
         let key = (change.app, change.terminal.clone());
         if !is_bound || binds.is_opening(&key) {
-            // A late request of a replaced connection must not end the session of the next one.
+            // A late request of a replaced connection must not affect the next connection's session.
             body = refusal(cx, RefuseReason::Stale);
         }
         *self.changing.entry(key).or_default() += 1;

@@ -11,7 +11,7 @@ use raft_store::{Command, CommandBody};
 
 use super::{context::Context, event::ProposalResult, output::Waiting};
 
-/// The most records in one command. Each may cost apply two reads from disk, which delay the commands behind it.
+/// The most records in one command. Applying each may take two reads from disk, which delay later commands.
 const RECORDS_MAX: usize = 256;
 /// The most refusals in one command, so that they always leave room for connections.
 const REFUSALS_MAX: usize = 32;

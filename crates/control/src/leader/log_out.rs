@@ -60,8 +60,7 @@ impl Recaller<'_> {
         if let Some(link) =
             roster.edge_of(no).and_then(|edge| roster.edges.link(edge)).filter(|_| result.is_ok())
         {
-            // Withdraw from the back of the queue first. Withdrawing its head would let the edge write the
-            // next push.
+            // Withdraw from the back of the queue first. Withdrawing the front push would let the edge write the next.
             let mut held: Vec<_> = pushes.iter().filter_map(|(_, held_as)| *held_as).collect();
             held.sort_by_cached_key(|push| (self.cx.tables.is_urgent(*push), Reverse(*push)));
             for push in held {

@@ -16,7 +16,7 @@ use tables::Tables;
 
 use super::{context::Context, event::LinkId};
 
-/// The most changes of users whose voided serials the leader sends without being asked. An edge requests older ones.
+/// The leader sends the voided serials of at most this many recent changes. An edge must request older ones.
 const VOIDED_SENT_MAX: u64 = 64;
 /// Each update lists all apps. So with more apps than this, and no logins in use, an update waits for the next tick.
 const APPS_SENT_AT_ONCE_MAX: usize = 256;
@@ -54,8 +54,8 @@ impl SentToEdges {
     /// Sends on these links what has changed since the last call.
     pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         let before = std::mem::replace(self, Self::new(&cx.tables));
-        // Send the login configuration when the first serial is voided. Without it, an edge may be unable to request
-        // voided serials.
+        // Send the login configuration when the first serial is voided, because an edge that has received no
+        // configuration might never request voided serials.
         let is_first = before.counts.voided == 0 && self.counts.voided > 0;
         let has_changed = is_first
             || (before.counts.changes, &before.apps, before.is_paused)
@@ -71,8 +71,8 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            // Always send `UsersVoided` with the first login configuration. That configuration may overtake the
-            // credential keys, which use another stream, and the edge then waits for this count.
+            // Always send `UsersVoided` with the first login configuration. If that configuration overtakes the signing
+            // keys, which use another stream, the edge does not assume a count of 0, but waits for this frame.
             let may_lack_count = has_changed && before.counts == LoginCounts::default();
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
@@ -83,7 +83,7 @@ impl SentToEdges {
         }
     }
 
-    /// Sends the attributes of these terminals to their edges, unless no ACL rule can exist.
+    /// Sends the attributes of these terminals to their edges for ACL rules, if logins have ever been configured.
     pub(super) fn attributes_changed(
         &self,
         cx: &mut Context,
@@ -110,8 +110,7 @@ impl SentToEdges {
     }
 }
 
-/// Sends the login state on a new link. This must precede the credential keys, without which an edge admits no
-/// terminal.
+/// Sends the login state on a new link. This must precede the signing keys, without which an edge admits no terminal.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
     if cx.tables.has_sign_outs(AppId::DEFAULT) {
         cx.out.control(link, LeaderControl::HasSignOuts);

@@ -3,13 +3,13 @@
 use cluster_proto::{AppId, TerminalId};
 use fabric_core::link::Presence;
 
-/// The most clients that are looked up in one tick, and the most apps.
+/// The most clients, and the most apps, that one tick looks up.
 const CHECKED_PER_STEP: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct MissedRegistrations {
-    /// Whether another scan must begin after the current one. A scan that restarted at once might never reach the last
-    /// client.
+    /// Whether a new scan is due. It begins only after any current scan has ended, because a scan that kept restarting
+    /// might never reach the last client.
     is_due: bool,
     /// The app at which the current scan continues, and the last of its clients that was returned.
     cursor: Option<(AppId, Option<TerminalId>)>,

@@ -281,8 +281,8 @@ impl Leader {
         self.budget.charge(meter);
     }
 
-    /// Advances a batch of the waiting Binds and pulls, and the search after an opt-out. Returns whether there is more
-    /// to do.
+    /// Advances a batch of the waiting Binds and pulls, and the search for pushes that terminals have opted out of.
+    /// Returns whether there is more to do.
     pub fn advance_queued_work(&mut self, now: Now) -> bool {
         self.cx.now = now;
         let meter = Meter::start();
@@ -321,8 +321,8 @@ impl Leader {
         self.lanes.set_refusing(is_refusing);
     }
 
-    /// Sets whether this leader may yield to a node that can read the keys of push services. Meanwhile no
-    /// push is handed over to the fallback webhook. Called on every tick.
+    /// Sets whether this leader may pass the leadership to a node that can read more keys of push services. Meanwhile
+    /// no push is handed over to the fallback webhook. Called on every tick.
     pub fn set_yielding_for_keys(&mut self, yields: bool) {
         self.cx.yields_for_keys = yields;
     }
@@ -337,8 +337,8 @@ impl Leader {
         outages::record_end(&mut self.cx, &mut self.roster.edges);
     }
 
-    /// Sets the end of this leader's Raft lease, in monotonic time. After that time another leader may exist, so every
-    /// Bind needs a commit.
+    /// Sets the end of this leader's Raft lease, in monotonic time. After that time another leader may exist, and may
+    /// have created sessions that these tables lack.
     pub fn set_lease(&mut self, until_ms: u64) {
         self.roster.edges.set_lease(until_ms);
     }

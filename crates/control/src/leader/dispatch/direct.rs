@@ -1,6 +1,6 @@
 //! Dispatches pushes that are for a few terminals each, in bundles and without decoding their messages.
 //!
-//! A push that must wait, may be traced or goes to an older edge is decoded and dispatched like any other.
+//! A push that cannot be bundled, for example because it is withheld or may be traced, is decoded and dispatched alone.
 
 use cluster_proto::{
     AppId, Feature, TerminalSet,
