@@ -106,8 +106,8 @@ impl<T: Transport> Shard<T> {
         mut own: Result<Grant, AuthRefusal>,
     ) {
         let has_policy = self.shared.logins.has_policy();
-        // `has_policy` must be read before this check: an edge that has the login policy also has the cluster's TLS
-        // rules. A terminal whose handshake used other rules is refused, and reconnects under the current ones.
+        // A terminal whose TLS handshake used outdated rules is refused, and reconnects under the current ones.
+        // `has_policy` is read first, because once it is true, this check is certain to see the cluster's TLS rules.
         if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
         }
@@ -178,7 +178,7 @@ impl<T: Transport> Shard<T> {
         }
         match (purpose, result.map(|grant| self.within_certificate(slot, grant))) {
             // Redirect only after authentication, because a redirect reveals another edge's address.
-            // A draining edge does not wait for that: see `authenticate`.
+            // Only an edge that is shutting down redirects before authentication: see `authenticate`.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
             (Purpose::Connect, mut result) => {
                 self.follow_limits();

@@ -10,8 +10,8 @@ use crate::messages::Untracked;
 /// one read usually makes one burst. That saves memory: the last burst of a batch is written to all
 /// subscribers through one reused buffer, while each earlier burst needs a buffer per subscriber.
 const LEN_MAX: usize = 512;
-/// The maximum total payload size of several messages, so that a burst fits into the output of a terminal that keeps
-/// up. A larger message forms a burst of its own.
+/// The maximum total payload size of a burst, so that it fits into the output buffer of a terminal that keeps up. A
+/// larger message forms a burst of its own.
 const BYTES_MAX: usize = TRANSIENT_ROOM;
 
 /// A message without status, on its way to the subscribers of this shard.

@@ -36,7 +36,7 @@ pub(crate) struct Connection<T> {
     pub(super) progress_ms: EdgeMs,
     /// Whether decoding has paused for a full output, and must be resumed once the output shrinks.
     pub(super) is_paused_by_output: bool,
-    /// Whether a tick found the connection waiting for the leader, and there has been no regular read since. A pause
+    /// Whether a tick found the connection waiting for the leader, and `read_once` has not run since. A pause
     /// for a rate limit, a large packet or a full output does not set this.
     pub(super) has_stalled_long: bool,
     /// Set while the last packets are handled after a takeover, kick or redirect: how many more reads the connection
@@ -49,7 +49,7 @@ pub(crate) struct Connection<T> {
     pub(super) outlived_link: bool,
     /// Whether a push of a shared subscription has arrived for the terminal on the current link.
     pub(super) has_had_shared: bool,
-    /// Whether there is new output to write. If so, the slot is in [`Shard::dirty`].
+    /// Whether there may be new output to write. If so, the slot is in `Shard::dirty`.
     pub(super) dirty: bool,
     /// The deadline for writing the remaining output, once the session has closed.
     pub(super) closing_until_ms: Option<EdgeMs>,
@@ -64,9 +64,9 @@ pub(super) enum Ready {
 }
 
 impl<T: Transport> Connection<T> {
-    /// Returns whether the socket should get a regular read. It gets none while packets wait for the leader, for the
-    /// rate limit or for a full output, so that TCP flow control slows the terminal down. Two kinds of connection are
-    /// read only to detect their end: a closing one, and one with `outlived_link` that still waits for its CONNACK.
+    /// Returns whether `read_ready` should read the socket. It does not while decoding is paused, so that TCP flow
+    /// control slows the terminal down. Two kinds of connection are read only to detect their end: a closing one, and
+    /// one with `outlived_link` that still waits for its CONNACK.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()

@@ -25,7 +25,7 @@ impl<T: Transport> Shard<T> {
     pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
         if link != self.linked.no {
             // The delivery belongs to an old link. If a newer link is ready, the edge's resume has already
-            // told the leader what is missing. If not, the sessions must learn that they miss the delivery.
+            // told the leader what is missing. If not, tell the sessions that they have missed the delivery.
             if self.linked.no == LinkNo::default() {
                 self.discard(&delivery);
             }

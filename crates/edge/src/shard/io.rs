@@ -59,7 +59,7 @@ impl<T: Transport> Shard<T> {
                 self.mark_dirty(slot);
             }
         }
-        // Others get their turn before more is read.
+        // If more can be read or written, the other connections get their turn first.
         if let Some(connection) = self.connection(slot, serial)
             && connection.readiness().is_some()
         {
@@ -242,8 +242,8 @@ impl<T: Transport> Shard<T> {
     }
 
     /// Checks whether a terminal that waited for CONNACK while the link was lost has closed its connection.
-    /// If the next leader bound that dead connection, it would take over the terminal's newer one, and the
-    /// will would be published twice.
+    /// If the next leader bound that dead connection, the terminal's newer connection would be closed as taken over,
+    /// and the will would be published twice.
     ///
     /// Other connections are not read between CONNECT and CONNACK, because a terminal may shut down its sending half
     /// and still wait for the response.
@@ -388,7 +388,7 @@ impl<T: Transport> Shard<T> {
             let now_ms = self.now_ms;
             let Some(connection) = self.connections.get_mut(slot as usize) else { continue };
             if connection.armed_ms > now_ms {
-                continue; // A stale timer: the connection in this slot has a later one.
+                continue; // A stale timer: the connection in this slot has a later one, or none.
             }
             connection.armed_ms = EdgeMs::NEVER;
             if connection.closing_until_ms.is_some_and(|until_ms| until_ms <= now_ms) {

@@ -28,7 +28,7 @@ pub const NO_METADATA: &str = "{}";
 pub struct OwnProperties<'a> {
     pub subscription_ids: &'a [u32],
     pub alias: Option<Alias>,
-    /// The push id, if the terminal has requested it.
+    /// The value of [`PUSH_PROPERTY`], if the edge adds that property.
     pub push: Option<PushId>,
     /// Whether [`NO_METADATA`] follows the push id.
     pub masks_metadata: bool,

@@ -252,7 +252,7 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let session_expiry_s = match std::mem::replace(&mut self.stage, Stage::Closed) {
-            // The leader may have bound the terminal already, so the session keeps the requested expiry.
+            // Report the requested expiry instead of 0, because the leader may have opened the session already.
             Stage::Authenticating(opening) | Stage::Binding(opening) => opening.session_expiry_s,
             _ => 0,
         };

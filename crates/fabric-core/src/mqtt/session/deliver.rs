@@ -102,8 +102,8 @@ impl<M: MessageHandle> Session<M> {
     /// If the push was not written, the receipt `NotWritten` is emitted at once, even if the push never
     /// arrived or has expired. A resumed push that has not been resent is reported as `Sent` at once. If this
     /// connection has written the push, the receipt follows the terminal's acknowledgement. The leader repeats
-    /// its request until it has a receipt. A repetition after [`WITHDRAWN_ACK_WAIT_S`] reports a push that is
-    /// still unacknowledged as `Sent`.
+    /// its request until it has a receipt. If the push is still unacknowledged [`WITHDRAWN_ACK_WAIT_S`] seconds after
+    /// the first request, the next request reports it as `Sent`.
     pub fn withdraw(
         &mut self,
         at: Moment,
@@ -273,9 +273,9 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        // A session that sends copies has to queue messages that other sessions write at once. Such a message goes
-        // ahead of later pushes, as if it had been written. A message that waits for a retained one does not: the
-        // retained message cannot overtake pushes that have a packet id, and so could never get in front of it.
+        // A session that sends copies queues messages that other sessions write at once, so it puts them ahead of later
+        // pushes. A message that waits for a retained message stays behind those pushes, because the retained message
+        // must precede it but cannot overtake a push that has a packet id.
         if cx.sends_copies()
             && matching != Matching::BestEffort
             && !is_early

@@ -5,9 +5,9 @@
 //! QoS 0 message that clears it. These *early* messages therefore wait in the queue, until the leader's
 //! response shows which of them were published after the commit.
 //!
-//! A message also waits if it matches both an existing best-effort subscription and the new subscription. A
-//! push from after the commit then arrives with status instead, and the QoS 0 messages that follow that push
-//! must wait for it.
+//! A message that matches the new subscription waits even if an existing subscription matches it too. From the commit
+//! on, the topic's pushes arrive with status, no longer as best-effort copies, and later QoS 0 messages must not
+//! overtake them.
 
 use cluster_proto::PushId;
 

@@ -139,11 +139,10 @@ impl<M: MessageHandle> Live<M> {
     /// Starts to commit the QoS 2 exchanges of queued deliveries before their turn to be written, so that the
     /// commits overlap. Leaves room in the window for the QoS 1 deliveries in front of them.
     ///
-    /// If the edge is lost, the next connection resumes recorded exchanges before anything else. To keep the
-    /// order (I12), the search stops in two cases. One is a push that gets no packet id (QoS 0, expired or
-    /// too large): until it is settled, the leader would resume it with QoS 1. The other is a QoS 2 push
-    /// behind a retained message with QoS 0 or 1, which the next connection would fetch only after resuming
-    /// the push.
+    /// If the edge is lost, the next connection resumes recorded exchanges before anything else. To keep the order
+    /// (I12), no exchange is begun behind a push that gets no packet id (QoS 0, expired or too large): until that push
+    /// is settled, the next connection could still receive it. Nor is a push's exchange begun behind a retained message
+    /// with QoS 0 or 1, which the next connection would fetch only after resuming the exchange.
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deliveries.unbegun && self.is_persistent() {

@@ -25,8 +25,8 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// The maximum number of uncommitted messages after [`super::Session::stop_deferring`], which reads a closing
-/// connection beyond its Receive Maximum. This is half of the edge's limit for all its connections.
+/// The most uncommitted messages of a connection after [`super::Session::stop_deferring`], when packets are read beyond
+/// the edge's Receive Maximum. This is half of the edge's limit for all its connections.
 const LAST_MESSAGES_MAX: usize = 32 * 1024;
 /// Like `LAST_MESSAGES_MAX`, for unfinished QoS 1 and 2 exchanges. The limit is lower, because each new
 /// packet id is compared with all earlier ones. Further messages are neither read nor acknowledged.
@@ -97,7 +97,7 @@ pub(super) enum Renewal {
     None,
     /// The new credential is being checked.
     Checking,
-    /// The new rights of the will are being committed.
+    /// The will's permission under the new credential is being committed.
     Committing,
 }
 

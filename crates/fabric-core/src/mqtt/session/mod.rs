@@ -109,7 +109,7 @@ pub struct Changed {
     pub no: TerminalNo,
     pub session: SessionId,
     /// The number of the change's command, counted over the whole log, or a later number if the request was repeated.
-    /// Later pushes and retained messages reach the new subscriptions as live messages.
+    /// The new subscriptions request the retained messages up to this command, and receive later ones as published.
     pub index: u64,
     /// The last push before the command `index`; 0 if the leader does not report it.
     pub after: PushId,
@@ -247,7 +247,7 @@ impl<M: MessageHandle> Session<M> {
         matches!(self.stage, Stage::Closed)
     }
 
-    /// Returns whether the next packet may be decoded. If not, the caller keeps the input until a response has arrived.
+    /// Returns whether the next packet may be decoded. If not, the caller keeps the undecoded bytes.
     pub fn may_read(&self) -> bool {
         match &self.stage {
             Stage::AwaitConnect { .. } => true,
@@ -476,7 +476,7 @@ impl<M: MessageHandle> Session<M> {
                 if let Some(reason) = cause.connack_reason() {
                     self.push_refusal(reason, farewell, opening.packet_len_max, out);
                 }
-                // The leader may have bound the terminal already, so the session keeps the requested expiry.
+                // Report the requested expiry instead of 0, because the leader may have opened the session already.
                 out.push(Action::Close(Close::unbound(cause, opening.session_expiry_s)));
             }
             Stage::Live(live) => {

@@ -237,9 +237,8 @@ impl<M: MessageHandle> Live<M> {
     fn acknowledge(&mut self, cx: &Context, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         while let Some(Answer { packet_id, qos, reason }) = self.inbound.pop_answered() {
             if qos == Qos::AtMostOnce {
-                // The leader sends a successful response behind the deliveries of all earlier messages, so
-                // the next QoS 0 message may be relayed directly. A refusal may arrive ahead of those
-                // deliveries.
+                // The leader reports success only after it has sent the earlier messages to their subscribers' edges,
+                // so the next QoS 0 message may be relayed directly. A refusal may overtake those messages.
                 if !reason.is_error() && !self.inbound.has_messages() {
                     self.sequence.left_log();
                 }
@@ -314,8 +313,8 @@ fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
         // No subscription could match this topic.
         Some(Reason::TOPIC_NAME_INVALID)
     } else if is_reserved && filter::is_own_topic(&publish.topic) {
-        // Receipts need no permission. The caller has already handled the other reports, and nothing else may be
-        // published under `$carillon`.
+        // Application receipts need no permission. The caller has already handled the other `$carillon` topics that a
+        // terminal may publish to.
         app_receipt::of_topic(&publish.topic).is_none().then_some(Reason::NOT_AUTHORIZED)
     } else if !permitted || (is_reserved && filter::is_sys_topic(&publish.topic)) {
         Some(if bridge::is_notice(&publish.topic) {

@@ -49,8 +49,8 @@ impl<M: MessageHandle> Session<M> {
                 if let Some(ask) = asks.handle_response(request, next) {
                     messages.retain(|kept| !asks.omits(&ask.filter, &kept.message.message().topic));
                     asks.unplaced = (keeps_order && !messages.is_empty()).then_some(after);
-                    // A bridge also gets the retained messages that it published itself, despite No Local,
-                    // because its broker may have lost them in a restart.
+                    // A client that is another broker gets its own retained messages despite No Local, because it may
+                    // have lost them in a restart.
                     live.queue_retained(
                         &Ask { no_local: ask.no_local && !cx.is_bridge, ..ask },
                         after,

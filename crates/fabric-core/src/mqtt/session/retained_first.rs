@@ -15,9 +15,9 @@ use crate::mqtt::{action::MessageHandle, deliveries::Waiting, held::Subscription
 
 impl<M: MessageHandle> Live<M> {
     /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8,
-    /// where the leader reports which push each page follows. `is_supported` is not set before the first
-    /// packet after CONNECT. Until then, `has_resumed_retained` stands in for it, because lower levels do not
-    /// record undelivered retained messages.
+    /// where the leader reports which push each page follows. `is_supported` is unset until the first packet after
+    /// CONNECT. `has_resumed_retained` proves level 8 too, because lower levels do not record undelivered retained
+    /// messages.
     pub(super) fn keeps_retained_first(&self) -> bool {
         self.sequence.is_supported || self.has_resumed_retained
     }
@@ -67,9 +67,8 @@ impl<M: MessageHandle> Live<M> {
 }
 
 /// Returns whether a queued live message waits for a retained one. `behind` is the number of retained messages that
-/// are queued behind it. Once those retained messages have been moved as far forward as they may, the live message
-/// stops waiting. Otherwise it would block them forever, because the next page is requested only after they are
-/// written.
+/// are queued behind it. If some stay behind it after `place_retained`, the live message stops waiting. Otherwise it
+/// would block them forever, because the next page is requested only after they are written.
 #[inline(never)]
 pub(super) fn is_held<M: MessageHandle>(
     asks: &Asks,

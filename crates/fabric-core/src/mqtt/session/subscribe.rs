@@ -1,9 +1,9 @@
 //! Handles SUBSCRIBE and UNSUBSCRIBE.
 //!
 //! A subscription that can put the session into a push's audience is replicated before SUBACK. Most QoS 0 subscriptions
-//! of non-persistent sessions are best effort: they exist only on this edge. If a leader can confirm filters, their
-//! SUBACK waits for that confirmation, because the leader sends an edge only the messages that match one of that edge's
-//! filters.
+//! of non-persistent sessions are best effort: they exist only on this edge. The leader sends an edge only the messages
+//! that match the edge's filters. The SUBACK of a best-effort subscription therefore waits until the leader, if there
+//! is one, confirms that it has the filter.
 
 use std::collections::BTreeSet;
 
@@ -275,7 +275,7 @@ impl<M: MessageHandle> Live<M> {
                 self.apply(&pending.change, changed.index, out);
                 self.adopt(changed);
                 self.decide_again(undecided.unwrap_or_default());
-                // The rules may have changed while the leader was asked.
+                // The permissions may have changed while the SUBSCRIBE waited for the leader.
                 let is_forbidden = |held: &ActiveSubscription| {
                     cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain()))
                 };
@@ -312,8 +312,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Removes the subscriptions and discards the will that the permissions forbid. A resumed session or a new
-    /// credential may permit less than when they were accepted. MQTT has no packet to notify the terminal.
+    /// Removes each subscription, and discards the will, if the current permissions forbid it. The credential or the
+    /// rules may have changed since it was accepted. MQTT has no packet to notify the terminal.
     pub(super) fn remove_forbidden(&mut self, cx: &Context, out: &mut Vec<Action<M>>) {
         let Some(grant) = &cx.grant else { return };
         if cx.will_topic.as_ref().is_some_and(|topic| !grant.permissions.may_publish(topic)) {
