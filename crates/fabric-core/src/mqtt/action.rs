@@ -90,7 +90,7 @@ pub enum Action<M> {
         request: Option<RequestNo>,
         change: Box<cluster_proto::profile::ProfileChange>,
     },
-    /// The terminal may not publish to the topic of a PUBLISH or of its will: count and log that.
+    /// Count and log a PUBLISH or will on a topic that the terminal may not publish to.
     PublishDenied {
         topic: Box<str>,
     },
@@ -327,7 +327,7 @@ pub struct Incoming {
     /// The packet id of a QoS 2 PUBLISH in a persistent session.
     pub exchange: Option<u16>,
     /// The packet id of the terminal's previous QoS 2 message, if that still waits for its PUBREC. If the
-    /// leader refuses that message, it must refuse this one too. Set only before MQTT 5.
+    /// leader refuses that message, it must refuse this one too. Set only with `exchange`, and before MQTT 5.
     pub previous: Option<u16>,
     /// Whether the leader must refuse the connection's later messages if it refuses this one. Set for QoS 1 and 2
     /// before MQTT 5, where a refusal closes the connection and the terminal resends all its unacknowledged messages.
@@ -348,7 +348,7 @@ pub struct RetainedPublish<M> {
 pub struct Queued<M> {
     /// The id, priority and expiry. The expiry is [`EdgeMs::NEVER`] if there is none.
     pub head: PushHead<EdgeMs>,
-    /// The message, or `None` until `handle_payload` supplies it. Later pushes wait meanwhile, to keep their order.
+    /// The message, or `None` until `handle_payload` supplies it. The entries behind it in the queue wait meanwhile.
     pub message: Option<M>,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: bool,
@@ -372,7 +372,7 @@ pub struct Shared {
     pub share: TerminalNo,
     /// The QoS granted to this member.
     pub granted: Qos,
-    /// The number under which the leader assigned the push to this member, if it sent one.
+    /// The number of this assignment of the push to the member, if the leader has sent a number.
     pub assignment: Option<Assignment>,
 }
 

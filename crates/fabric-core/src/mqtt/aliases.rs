@@ -45,7 +45,7 @@ impl Aliases {
     }
 }
 
-/// Returns the alias that a PUBLISH on `topic` would carry. It is stored only by [`give`], once the PUBLISH is sent.
+/// Returns the alias that a PUBLISH on `topic` would carry. A new alias is not stored until [`give`] is called.
 #[inline]
 pub(super) fn find(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Option<Alias> {
     if maximum == 0 { None } else { find_among(aliases, topic, maximum) }

@@ -5,8 +5,8 @@
 //!
 //! In a persistent session, one commit records the start of the exchanges of all QoS 2 copies, each with its
 //! Subscription Identifier. A copy gets its PUBREL only when all earlier copies are acknowledged, so at least
-//! one exchange stays open until the push has its receipt. QoS 1 copies are not recorded. After the loss of
-//! an edge, they are all resent if the exchange of the first QoS 2 copy is still open.
+//! one exchange stays *open* (not past its PUBLISH) until the push has its receipt. QoS 1 copies are not recorded.
+//! After the loss of an edge, they are all resent if the exchange of the first QoS 2 copy is still open.
 //!
 //! The record also says which exchange belongs to the last copy. If a resumed session finds open exchanges
 //! for a push but none for its last copy, an earlier connection has abandoned a copy. The push then counts as
@@ -79,8 +79,8 @@ pub(super) fn wanted<M: MessageHandle>(
     if all.len() > COPIES_MAX {
         return Vec::new();
     }
-    // Within a QoS, higher identifiers sort first. Clients usually assign identifiers in ascending order, and a new
-    // subscription then does not change which copies are last. `claim` matches resumed exchanges to the last copies.
+    // `claim` matches resumed exchanges to the last copies, so a new subscription should not change which are last.
+    // A new subscription usually has the highest identifier, so higher identifiers sort first within a QoS.
     all.sort_unstable_by_key(|it| (it.qos, Reverse(it.identifier)));
     // The last copy gets the push's QoS even if the subscription that granted it is gone, because the push
     // still needs an acknowledgement.
@@ -178,8 +178,7 @@ pub(super) fn begin<M>(
 }
 
 /// Returns window entries for the copies that are still to be written. `begun` holds the push's open
-/// exchanges. The last copies reuse their packet ids, and each exchange that is reused is removed from
-/// `begun`.
+/// exchanges. The last copies take over the packet ids of those exchanges, which are then removed from `begun`.
 pub(super) fn claim<M>(
     window: &mut Window,
     waiting: &Waiting<M>,

@@ -2,28 +2,28 @@
 //! ones.
 //!
 //! ```text
-//!             page, not the last                    queue full
-//!              ┌──────────┐                ┌───────────────────────────┐
-//!              ▼          │                ▼                           │
-//!  Off ─► Behind ──pull─► Pulling ──page, live──► Live ────────────────┘
-//!   ▲                        │                    │  ▲
-//!   └────── link lost ───────┘           link lost│  │Resume
-//!                                                 ▼  │
-//!                                                Paused
+//!           ┌─────────────── queue full ───────────────┐
+//!           │ ┌─ other page ─┐                         │
+//!           ▼ ▼              │                         │
+//!  Off ─► Behind ──pull─► Pulling ─────last page────► Live
+//!   ▲                        │                        │  ▲
+//!   └────── link lost ───────┘               link lost│  │resume
+//!                                                     ▼  │
+//!                                                    Paused
 //! ```
 //!
-//! In `Live`, the queue takes pushes as they are dispatched. In the other states it ignores them, and the
-//! session later pulls the owed pushes that follow the last queued one. A `Paused` terminal need not pull:
-//! the edge's resume tells the leader its last queued push, and the leader sends the later ones.
+//! In `Live`, the queue takes pushes as they are dispatched. In the other states it ignores ordinary ones, and the
+//! session later pulls the owed pushes that follow the last queued one. After the edge's resume, a `Paused` terminal
+//! is live again, and the leader tells it to pull if it may lack a push.
 //!
 //! The queue is bounded by [`QUEUED_PER_TERMINAL_MAX`] (I10). A push that does not fit moves a live terminal
-//! to `Behind`, and a pull never requests more than fits. Pushes for shares have a separate bound.
+//! to `Behind`, and is pulled later. Pushes for shares have a separate bound.
 //!
 //! An urgent push is queued behind other urgent pushes and behind deliveries that have a packet id, but
 //! before the remaining ordinary pushes. A full queue takes [`URGENT_BEYOND_MAX`] more urgent pushes. The
 //! leader sends an urgent push when it is dispatched, even while the terminal still pulls ordinary ones. The
-//! queue takes it only if no earlier urgent push is missing. To reach that point early, pulled pages list
-//! urgent pushes first.
+//! queue takes it only if no earlier urgent push is missing. Pulled pages list urgent pushes first, so that missing
+//! ones arrive early.
 //!
 //! A QoS 0 message may wait in the queue too, for example for a SUBACK, for retained messages or for room. Later QoS 0
 //! messages of its publisher then queue behind it.
@@ -56,7 +56,7 @@ pub(super) enum Feed {
     Pulling,
     /// Pushes are queued as they are dispatched.
     Live,
-    /// The terminal was live when the link was lost. After the edge's resume, the leader sends what is missing.
+    /// The terminal was live when the link was lost. After the edge's resume, the leader may tell it to pull.
     Paused,
 }
 
@@ -79,7 +79,7 @@ pub(super) enum Metadata {
     /// The metadata is requested once the message has arrived.
     Missing,
     Requested,
-    /// The message is a template, and the terminal's values for it have been requested. It lacks no metadata.
+    /// The message is a template, and the terminal's values for it have been requested. Any metadata has arrived.
     AwaitsValues,
 }
 
@@ -97,7 +97,7 @@ pub(super) enum Origin {
     Trailing(u32),
     /// A message without status that must not overtake the entries before it.
     Untracked {
-        /// Whether the message is known to come from this connection. If not, `is_own` may still recognise it.
+        /// Whether the message is known to come from this connection. If `false`, `held::is_own` decides.
         own: bool,
         matching: Matching,
         /// The message's size, as [`blocks_of`] counts it.
@@ -316,7 +316,7 @@ impl<M> Deliveries<M> {
     /// Makes the next pull start at the first ordinary push. Returns whether it would otherwise have started later.
     /// The pull may then return pushes that this connection has already delivered.
     pub(super) fn rewind(&mut self) -> bool {
-        // This also stops live urgent pushes: if the rewind follows the edge's resume, some of them may be missing.
+        // Urgent pushes are pulled too, because some may be missing if the rewind follows the edge's resume.
         self.fall_behind();
         if std::mem::take(&mut self.after.ordinary) == PushId(0) {
             return false;
@@ -627,7 +627,7 @@ impl<M> Deliveries<M> {
     }
 
     /// Handles the arrival of a large message for `push`. Unless the push is at the front of the queue, marks
-    /// it to be fetched again there and returns `true`. The caller then discards the message.
+    /// it to be fetched again when it reaches the front, and returns `true`. The caller then discards the message.
     #[cold]
     pub(super) fn postpone(&mut self, push: PushId, message: &Message) -> bool {
         if self.queue.front().is_none_or(|next| next.queued.head.id() == push) {

@@ -89,8 +89,8 @@ pub(super) struct View {
 pub(super) struct Subscriptions {
     held: Vec<ActiveSubscription>,
     /// Whether a delivery has to examine each matching subscription. That is needed if a subscription has No
-    /// Local, Retain As Published or an identifier, or if the session has both best-effort and replicated
-    /// subscriptions.
+    /// Local, Retain As Published or an identifier, or if the session has both best-effort and unshared
+    /// replicated subscriptions.
     look_at_each: bool,
     index: Option<Box<Index>>,
 }
@@ -344,7 +344,7 @@ impl Subscriptions {
             return self.held.get(place);
         }
         if !self.held.iter().any(|held| candidates(held) && held.share.is_none()) {
-            // No matching subscription is left for this share, so a stored number may be wrong. Forget them all.
+            // Every matching subscription has another share's number, so a stored number may be wrong. Forget them all.
             self.held.iter_mut().for_each(|held| held.share = None);
         }
         let mut places = (0..self.held.len())

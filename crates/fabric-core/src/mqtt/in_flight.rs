@@ -38,8 +38,8 @@ pub(super) struct InFlight {
     pub(super) phase: Phase,
     /// Whether the delivery continues from an earlier connection, which may have written the PUBLISH.
     pub(super) resumed: bool,
-    /// When the leader first asked to withdraw the push after it was written, in seconds of the edge's clock. From then
-    /// on, the leader waits for a receipt even if the terminal never acknowledges.
+    /// When the leader first asked to withdraw the push after it was written, in seconds of the edge's clock. If the
+    /// leader asks again after `WITHDRAWN_ACK_WAIT_S` and the push is still unacknowledged, it is reported as sent.
     pub(super) withdrawn_at_s: Option<u32>,
     /// Set if the push is split into [`super::copies`]. A QoS 0 copy has an entry too, until it is written.
     pub(super) copy: Option<PushCopy>,
@@ -52,10 +52,10 @@ pub(super) struct PushCopy {
     pub(super) retain: bool,
     /// Whether the push is known to have no other copy.
     pub(super) is_only: bool,
-    /// The terminal's response to this copy, once it has arrived: `true` for success. It is acted on only
+    /// The terminal's response to this copy, once it has arrived: `true` for success. The exchange advances only
     /// when all earlier copies are acknowledged.
     pub(super) accepted: Option<bool>,
-    /// Equal in every copy of the push, once this connection has split it.
+    /// Once this connection has split the push, all its copies have the same value here.
     pub(super) progress: Progress,
 }
 
@@ -79,7 +79,7 @@ pub(super) enum Progress {
 }
 
 impl InFlight {
-    /// Returns whether the exchange has no PUBLISH left to write, so that it counts for [MQTT-3.3.4-9].
+    /// Returns whether the exchange has no PUBLISH left to write, and so uses the Receive Maximum ([MQTT-3.3.4-9]).
     fn is_written(&self) -> bool {
         matches!(self.phase, Phase::Sent | Phase::Receive(_) | Phase::PubRelSent)
     }
@@ -251,7 +251,7 @@ impl Window {
 
     /// Returns whether the window has a resumed delivery of `push` to the terminal itself.
     pub(super) fn has_resumed(&self, push: PushId) -> bool {
-        // Exchanges are resumed before any new one begins.
+        // Resumed deliveries are at the front, because they are added before any new one.
         let mut resumed = self.entries.iter().take_while(|entry| entry.resumed);
         resumed.any(|entry| entry.push == push && entry.share.is_none())
     }

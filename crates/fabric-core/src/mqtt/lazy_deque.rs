@@ -1,8 +1,8 @@
-//! [`LazyDeque`], for the queues that are empty in nearly all of a million sessions.
+//! [`LazyDeque`], which saves memory for the queues that are empty in nearly all sessions.
 
 use std::{collections::VecDeque, ops::Deref};
 
-/// A `VecDeque` that takes one word while it has no allocation.
+/// A `VecDeque` that is boxed on demand, so that an unused one takes only one word.
 #[derive(Clone, Debug)]
 #[expect(clippy::box_collection, reason = "the box is a quarter of the collection's size")]
 pub(super) struct LazyDeque<T>(Option<Box<VecDeque<T>>>);

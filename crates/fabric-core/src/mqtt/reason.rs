@@ -124,7 +124,7 @@ impl fmt::Display for Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Denial {
     Expired,
-    /// The credential or client certificate is revoked, or the key that signed the credential has been removed.
+    /// The credential or client certificate is revoked, the credential's signing key is gone, or the login is voided.
     Revoked,
     /// The credential's terminal or app is deleted.
     Deleted,
@@ -237,13 +237,13 @@ impl CloseCause {
 /// Why the authentication of a CONNECT, or a re-authentication, has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AuthRefusal {
-    /// The credential or the secret for a login step is missing or cannot be verified.
+    /// The credential or the secret for a login step is missing or wrong.
     BadCredential,
     /// The client may not connect like this, for example because it names the wrong app or the id of a bridge.
     NotAuthorized,
     /// An authentic credential that is no longer valid.
     Denied(Denial),
-    /// The edge cannot decide now, for example because it has no keys from a leader yet or a login step has failed.
+    /// The edge cannot decide now, for example because it has no keys from a leader yet or a hook is unreachable.
     Unavailable,
     /// The login should be retried later, for example because too many are in progress.
     Busy,

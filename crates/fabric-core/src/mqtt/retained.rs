@@ -206,9 +206,8 @@ impl Asks {
     pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
         let page = self.page.as_ref().filter(|_| is_writing);
         let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);
-        // `page` has the true position of its filter, so it replaces that filter's ask. An ask without a
-        // position is kept: it comes from a later SUBSCRIBE to the same filter, and starts from the
-        // beginning.
+        // The ask for the filter of `page` already points past that partly written page, so `page` replaces it. An ask
+        // without a position is kept: it comes from a later SUBSCRIBE to the same filter, and starts again.
         let others = self.asks.iter().filter(|ask| Some(&*ask.filter) != begun || ask.after.is_none());
         let all = page.into_iter().chain(others).chain(&self.behind);
         let open = all.clone().filter(|ask| ask.topic.is_none());
@@ -222,8 +221,8 @@ impl Asks {
         let mut exceptions: BTreeMap<(&str, u64), BTreeSet<&str>> = BTreeMap::new();
         for (ask, topic) in singles.chain(of_page) {
             // A topic is an exception if it is resumed although the position has not reached it, or if the
-            // position has passed it and it is not resumed. Comparing `upto` ignores the position of a later
-            // SUBSCRIBE to the same filter, which must receive the topic again.
+            // position has passed it and it is not resumed. A later SUBSCRIBE to the same filter must receive a
+            // resumed topic again. Its position has another `upto`, so the topic does not become an exception.
             let expected = resumed.contains(topic).then_some(ask.upto);
             if ahead(&ask.filter, topic) == expected {
                 exceptions.entry((&*ask.filter, ask.upto)).or_default().insert(topic);

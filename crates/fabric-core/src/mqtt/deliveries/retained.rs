@@ -68,10 +68,10 @@ impl<M: MessageHandle> Deliveries<M> {
     }
 
     /// Moves the queued page of retained messages ahead of the first live message that waits for this page or
-    /// a later one. The leader read the page after the push `after`.
+    /// a later one, but not ahead of a begun delivery. The leader read the page after the push `after`.
     ///
     /// Returns the topics whose retained messages stay behind a live value. Returns `None`, and moves
-    /// nothing, until every message that the page would overtake has arrived.
+    /// nothing, until the page is in the queue and no message before it is still being fetched.
     pub(in crate::mqtt) fn advance_retained(
         &mut self,
         after: PushId,
@@ -95,7 +95,7 @@ impl<M: MessageHandle> Deliveries<M> {
     }
 
     /// Moves the queued retained messages forward to index `place`. A retained message stops behind the last
-    /// live value of its topic, because that value may be older and would then replace it on the device.
+    /// live value of its topic. Otherwise that value, which may be older, would replace it on the device.
     /// Returns the topics of the messages that stop early.
     ///
     /// If the live value, or a message before it, waits for a later page, the retained message becomes

@@ -115,7 +115,7 @@ impl<M: MessageHandle> Live<M> {
         auth: Auth,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        // Re-authentication must use the method of CONNECT and begin with 0x19 ([MQTT-4.12.0-7], [MQTT-4.12.1-1]).
+        // AUTH must have CONNECT's method and the reason code Re-authenticate ([MQTT-4.12.0-7], [MQTT-4.12.1-1]).
         if !cx.enhanced || auth.reason != Reason::REAUTHENTICATE || self.renewal != Renewal::None {
             return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR));
         }
@@ -135,7 +135,7 @@ impl<M: MessageHandle> Live<M> {
 }
 
 impl Context {
-    /// Returns the Reason String if `cause` is an invalid credential. An anonymous client gets none.
+    /// Returns the Reason String if `cause` is an invalid credential. A client admitted anonymously gets none.
     pub(super) fn denial_text(&self, cause: CloseCause) -> Option<&'static str> {
         let has_proven = matches!(cause, CloseCause::Denied(_))
             || self.grant.as_ref().is_some_and(|grant| grant.credential_issued_at != 0);
