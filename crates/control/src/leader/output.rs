@@ -35,7 +35,7 @@ pub(super) enum Waiting {
     PublishedBundle(PublishingBundle),
     /// One part of a divided bundle: the bundle's link and sequence number, and the index of the part.
     PublishedPart((LinkId, u64), usize),
-    /// An empty command after failed publishes of these publishers. Once it is applied, their outcome is final.
+    /// An empty command after these publishers' pushes of unknown outcome. Once it is applied, that outcome is final.
     FailedPublishes(Vec<Slot>),
     Receipts(NodeId, LinkId, Receipts),
     /// An empty command after a failed batch of receipts, with the batch's link, sequence number and QoS 2 steps. Once
@@ -100,7 +100,7 @@ pub(super) struct LoggingOut {
     /// The pushes to cancel, each with the id under which it is in flight, if it is.
     pub(super) pushes: Vec<(PushId, Option<PushId>)>,
     pub(super) reply: oneshot::Sender<ProposalResult>,
-    /// Why an earlier attempt has an unknown outcome, if one has.
+    /// The error of an earlier attempt whose outcome is unknown, if there was one.
     pub(super) unknown: Option<raft_store::NoResult>,
 }
 
@@ -195,8 +195,8 @@ impl Output {
         self.push(Action::ProposeResolved(token, push, Box::new(body)));
     }
 
-    /// Proposes a command, and after each failure proposes it again at the next tick. Use this after an unknown outcome
-    /// too: only a successful retry shows that the first attempt can no longer change anything.
+    /// Proposes a command, and after each failure proposes it again at the next tick. Also use this to repeat a
+    /// proposal whose outcome is unknown: once the repeat is applied, the first attempt can no longer take effect.
     pub(super) fn propose_until_applied(&mut self, command: Command, waiting: Waiting) {
         self.propose(command.clone(), Waiting::Retried(Box::new((command, waiting))));
     }

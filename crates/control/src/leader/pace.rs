@@ -8,7 +8,7 @@
 pub(super) struct Bounds {
     /// The size of the first step, which is also the smallest.
     pub(super) least: u32,
-    /// The largest size that doubling after each step reaches. It is about the budget of one log entry.
+    /// The largest size that is reached by doubling after each step.
     pub(super) doubled: u32,
     /// The largest step, which only heavy traffic leads to.
     pub(super) most: u32,

@@ -77,8 +77,8 @@ impl PeriodicTask {
         Self::ExpireCostly,
     ];
 
-    /// Returns the task's name in metrics and in `carillon doctor`, or `None` if the task has no backlog in the tables,
-    /// or its backlog is counted under another task.
+    /// Returns the task's name in metrics and in `carillon doctor`, or `None` if the task has no backlog of its own to
+    /// report.
     pub(super) fn name(self) -> Option<&'static str> {
         Some(match self {
             Self::ExpirePushes => "expire_pushes",
@@ -157,7 +157,7 @@ impl PeriodicTask {
         }
     }
 
-    /// Returns the pause after the task has found nothing to do. With 0, it starts on every tick.
+    /// Returns the usual pause between two starts of the task. With 0, an idle task starts on every tick.
     pub(super) fn every_ms(self) -> u64 {
         match self {
             Self::ExpirePushes

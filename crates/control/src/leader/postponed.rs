@@ -3,7 +3,7 @@
 //! A Bind waits until that end is logged if the old connection:
 //! - has a will, because only its edge knows whether a DISCONNECT has discarded the will;
 //! - has a share's QoS 2 pushes and no persistent session, because only its edge knows which were written;
-//! - is a QoS 2 member of a share on a linked edge, because it may still begin an exchange.
+//! - subscribes to a share with QoS 2 and is at a live edge, because it may still begin an exchange.
 //!
 //! If the old edge is unreachable, the wait ends when it resumes or is declared dead.
 //!
@@ -36,9 +36,8 @@ pub(super) struct Postponed {
 impl Postponed {
     /// Postpones a Bind while its terminal's last edge is being restored, and otherwise returns it.
     ///
-    /// A Bind that was already postponed for the terminal is refused as stale. The exception is an arriving Bind that
-    /// need not wait, and for whose connection the session was already opened. That Bind repeats an older CONNECT, so
-    /// the postponed one is kept.
+    /// The terminal's postponed Bind, if any, is refused as stale. It is kept only if `bind_request` need not wait and
+    /// has already opened its session, because `bind_request` then repeats an older CONNECT.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,

@@ -5,8 +5,8 @@
 //! than necessary, never for fewer.
 //!
 //! The leader does not know who published the pushes of earlier terms, or those that it read from the tables instead of
-//! a hint. A message from the log waits for all of them. The QoS 0 messages of a new connection without a will,
-//! session or takeover normally do not wait for them, because that would delay every client that uses only QoS 0.
+//! a hint. A message from the log waits for all those pushes. The QoS 0 messages of a new connection without a will,
+//! session or takeover normally do not wait, because that would delay every client that uses only QoS 0.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// The most messages that the leader's thread reads to send along with one batch of pages. This is enough for one
-/// terminal's page. When many terminals return at once, their edges fetch the rest, which other threads read.
+/// terminal's page. Edges fetch the remaining messages with separate requests, which other threads serve.
 const MESSAGES_MAX: usize = OWED_PER_PULL_MAX;
 /// The size of the largest message that is sent along with a page. The edge fetches larger ones, so that they do not
 /// hold up the deliver stream.
@@ -46,7 +46,7 @@ impl Pull {
         Self { link, request: PageRequest { no, epoch, after, max }, turn: 1 }
     }
 
-    /// Returns whether the link and the binding that sent this still exist.
+    /// Returns whether the link and the binding from which this pull came still exist.
     fn is_current(&self, roster: &Roster) -> bool {
         let (edge, binding) = (roster.edges.on(self.link), roster.presence().numbered(self.request.no));
         edge.zip(binding).is_some_and(|((edge, _), it)| it.epoch == self.request.epoch && it.edge == edge)
@@ -213,8 +213,8 @@ impl Pulls {
             self.declined.filter_page(&cx.tables, app, no, rows);
         }
         if read != after && rows.is_empty() && !is_last {
-            // All rows were filtered out. After an empty page the edge would ask for the same rows again, so read on
-            // behind them in a later turn.
+            // All rows were filtered out. After an empty page the edge would ask for the same rows again, so continue
+            // after them in a later turn.
             let request = PageRequest { after: read, ..pull.request };
             self.defer(Pull { request, turn: 0, ..pull });
             return None;

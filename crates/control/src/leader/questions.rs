@@ -28,7 +28,7 @@ impl Leader {
                 self.recaller().cancel(app, push, act.map(|act| *act), reply)
             }
             Question::DeliveredByInbox(no, waves) => self.recaller().withdraw_delivered(no, &waves),
-            // If the terminal is connected, its pull or the search after its opt-out settles these pushes.
+            // For a connected terminal, `Declined` finds and settles these pushes itself.
             Question::DeclinedAtInbox(no, _) if roster.is_bound(no) => {}
             Question::DeclinedAtInbox(no, waves) => {
                 for wave in waves.into_iter().filter(|wave| *wave <= self.dispatch.last()) {

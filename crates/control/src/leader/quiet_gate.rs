@@ -73,7 +73,7 @@ impl QuietGate {
         self.held.contains(no.0) || quiet::is_quiet(&cx.tables, app, no, cx.now.log_ms)
     }
 
-    /// Removes the terminals that must wait from the targets of a push that obeys quiet hours.
+    /// Filters the targets of a push that obeys quiet hours: removes the terminals for which the push is held.
     pub(super) fn filter_targets(
         &mut self,
         cx: &Context,
@@ -169,12 +169,11 @@ impl QuietGate {
     }
 }
 
-/// Removes the pushes that quiet hours hold back from the deliveries that a resumed session resends. They are pulled
-/// later.
+/// Filters the deliveries that a resumed session resends: those that quiet hours hold are removed, and pulled later.
 ///
-/// A begun QoS 2 exchange is kept, because the terminal may hold its packet id; so are the pushes before it (I12). If a
-/// recall has ended the QoS 2 exchange of a push, a QoS 1 copy of that push is kept too, because the edge abandons the
-/// push only if it gets both.
+/// A begun QoS 2 exchange is kept, because the terminal may hold its packet id; so are the pushes before it (I12). A
+/// push's QoS 1 copy is also kept if its QoS 2 copy has the stage `Received`. A recall may have set that stage, and the
+/// edge abandons a recalled push only if it is told of both copies.
 pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
     if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.log_ms) {
         return;

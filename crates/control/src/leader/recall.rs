@@ -1,4 +1,4 @@
-//! Recalls (cancels) a push, because an API caller asks for it or because its staged roll-out was halted.
+//! Recalls (cancels) a push, because an API caller asks for it or because its staged release was halted.
 
 use cluster_proto::{AppId, PushId, TerminalNo, TerminalSet, audit::Act, link::Deliver};
 use raft_store::{Command, CommandBody, ProposeError};
@@ -25,7 +25,7 @@ impl Recaller<'_> {
         reply: oneshot::Sender<ProposalResult>,
     ) {
         if !self.flight.is_known() {
-            // Fail until the pushes in flight are known. The caller may have stopped waiting.
+            // The command must list the terminals that have the push in flight, so fail until they are known.
             let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
             return;
         }
@@ -38,7 +38,7 @@ impl Recaller<'_> {
         self.cx.out.propose(command, Waiting::Cancelled(push, reply));
     }
 
-    /// Recalls at most `limit` halted roll-outs, and returns whether more should follow at once.
+    /// Recalls at most `limit` pushes whose staged release was halted, and returns whether more should follow at once.
     pub(super) fn recall_halted(&mut self, limit: usize) -> bool {
         if !self.flight.is_known() {
             return false;

@@ -1,6 +1,6 @@
 //! Counts how many of the terminals that left a draining edge have connected to another.
 //!
-//! Terminals are matched by id, because the growth of the other edges would also count unrelated connects.
+//! Terminals are matched by id, because the other edges' connection counts also grow with unrelated connects.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -29,7 +29,7 @@ pub(super) struct Relay {
     routes: Routes,
     /// The edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
-    /// Whether any edge may have a best-effort filter. If not, dispatch need not lock `routes` for each push.
+    /// Whether any edge may have a best-effort filter. If not, `has_best_effort_subscribers` need not lock `routes`.
     may_have_best_effort: bool,
 }
 
@@ -128,7 +128,7 @@ impl Relay {
 
     /// Relays a QoS 0 message from the log to every live edge with a subscriber, including the edge that it came from,
     /// and to each matching share. It may be a retained value, which subscribers must not miss. So edges of level 8 and
-    /// higher get it as a delivery, which a full queue does not drop.
+    /// higher get it on the deliver stream, where a full queue closes the link instead of silently dropping it.
     pub(super) fn relay_logged(
         &self,
         cx: &mut Context,

@@ -74,7 +74,8 @@ fn release(cx: &Context, flight: &InFlightPushes<'_>, pushes: Vec<(PushId, bool)
 }
 
 /// Counts the terminals that could have acknowledged a staged push: they responded, are connected, or were sent it.
-/// A connection does not count during quiet hours. Returning 0 postpones the check.
+/// Leaves out pending terminals that are quiet and were not sent it, or whose quiet hours have just ended. A result of
+/// 0 postpones the check of the stage's delivery rate.
 fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     let answers = [
         State::Delivered,
@@ -102,8 +103,8 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     if catching_up * 100 > reached * CATCHING_UP_MAX_PERCENT { 0 } else { reached - catching_up }
 }
 
-/// Returns the pending terminals with a native wake address whose push service has rejected the push. That is the only
-/// failure that such terminals can show.
+/// Returns the pending terminals with a native wake address whose push service has rejected the push. They count as
+/// reached, so that the rejection lowers the stage's delivery rate.
 fn rejected_natively(cx: &Context, push: PushId) -> TerminalSet {
     let rejected = cx.tables.wake_marked(push, Mark::Unwakeable(Unwakeable::MessageRejected));
     let Some((app, _)) = cx.tables.app_and_own_id(push).filter(|_| !rejected.is_empty()) else {

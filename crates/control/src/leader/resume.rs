@@ -3,16 +3,16 @@
 //! logouts and opt-outs are repeated.
 //!
 //! This is done in steps, between which the leader serves the other edges. The edge with the fewest frames of bindings
-//! left goes first. Until its last step an edge is not live, so no push is delivered to it and it sends only
-//! heartbeats. Meanwhile:
+//! left goes first. Until its last step an edge is not live, so no push is delivered to it. Meanwhile:
 //!
 //! - Its bindings from before the resume stay valid, until a report replaces them or the last step ends them.
 //! - Dispatch notes which of its terminals miss a push, and the last step has them pull.
 //! - A Bind for one of its terminals is [postponed](super::postponed).
 //!
 //! A `Push` or `Relay` that the edge may have read before it resumed is refused as `Stale` if its terminal is bound to
-//! another edge: this leader may not know the connection that sent it. An edge of level 8 does not report its last
-//! publish, so this applies for one lease (5 s) after its resume. Older edges are exempt.
+//! another edge: this leader may not know the connection that sent it. An edge of level 8 does not report which
+//! publishes those are, so the rule covers all that arrive within one lease (5 s) of its resume. Older edges are
+//! exempt.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -264,10 +264,10 @@ impl Leader {
         roster.edges.restored(cx.now, node);
         let unsent = dispatch.take_unsent(node);
         if let Some(terminals) = roster.by_edge().get(&node) {
-            // Terminals that missed a dispatch stay live at the leader, like those whose queues are full: the edge
-            // skips them until they have pulled.
+            // Terminals that missed a dispatch stay live at the leader. After `Deliver::Behind`, the edge skips them
+            // until they have pulled.
             behind = (&behind & &terminals.bound) | &(&unsent & &terminals.live);
-            // An uncommitted receipt may come from the terminal's previous connection.
+            // The edge may have reported a push because of an uncommitted receipt of the terminal's last connection.
             roster.note_overlaps(cx.now, node, &(&with_pushes & &terminals.bound));
         }
         let here = roster.by_edge().get(&node).map(|terminals| &terminals.bound);
@@ -324,9 +324,9 @@ fn admit(
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }
     let Some(no) = report.no else {
-        // The edge reported no number, but the terminal may have one that the edge is about to learn. A
-        // temporary number is used only with a session, and a registered one only from level 9. If another
-        // connection is bound under the number, it is always used, so that the higher epoch wins.
+        // The edge reported no number, but the terminal may have one that the edge is about to learn. Use that number
+        // if another connection is bound under it, so that the higher epoch wins. Otherwise use a temporary number only
+        // if it has a session, and a registered one only from level 9.
         let counts = |no: TerminalNo| match no.is_registered() {
             true => tables.has(Feature::LiveRegistration),
             false => tables.session(no).is_some(),

@@ -33,7 +33,7 @@ pub(super) fn restore(
     let is_own = |it: &Outbound| it.target == no && !it.push.is_retained();
     let is_open = |it: &Outbound| is_own(it) && it.stage != OutboundStage::Received;
     let is_begun = |it: &Outbound| is_own(it) && it.stage.is_begun();
-    // A purged push has no priority, and so no place in the order. Its exchange ends even if an edge has its payload.
+    // A purged push cannot be ordered, because its priority is unknown. So its exchange ends without PUBLISH.
     for purged in outbound.iter_mut().filter(|it| is_begun(it) && cx.tables.app_and_own_id(it.push).is_none())
     {
         purged.stage = OutboundStage::Received;
@@ -68,7 +68,8 @@ pub(super) fn restore(
 /// Removes from `rows` the pushes that no edge has had because quiet hours held them. They are pulled later.
 ///
 /// Only pushes after `handed_upto` that obey quiet hours are considered. The first of them that does not have QoS 1
-/// must have been held, because an edge would have settled or recorded it. It and the later ones are removed.
+/// must have been held, because an edge would otherwise have settled or recorded it. That push and the later ones are
+/// removed.
 fn remove_held(cx: &Context, subscriptions: &[Subscription], handed_upto: PushId, rows: &mut Vec<OwedRow>) {
     let mut is_held = false;
     rows.retain(|row| {

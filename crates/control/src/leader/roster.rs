@@ -1,7 +1,7 @@
 //! Tracks the edges, and which terminal is connected to which edge.
 //!
-//! Bindings are indexed twice: by terminal, and in a set per edge, with which a large audience is intersected. Only
-//! this module changes the two indexes, so they stay consistent.
+//! Numbered bindings are indexed twice: by terminal, and in a set per edge, with which a large audience is intersected.
+//! Only this module changes the two indexes, so they stay consistent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,13 +25,12 @@ use super::{
 };
 use crate::EdgeInfo;
 
-/// How long receipts of a terminal's previous connection may still arrive after it has reconnected (an overlap). An
-/// edge whose receipts take longer has lost its link.
+/// How long receipts of a terminal's previous connection may still arrive after it has reconnected (an overlap).
 const OVERLAP_MS: u64 = 10_000;
 /// The overlaps that begin within this time are kept in one set of `overlapping`, and all end with the first of them.
 const OVERLAPS_GROUPED_MS: u64 = 1_000;
 /// For how many ticks a disconnected terminal is remembered. The Unbinds of a stopping edge may overtake its report
-/// that it is stopping, but by less than this.
+/// that it is stopping, and are assumed to do so by fewer ticks.
 const JUST_LEFT_TICKS: usize = 5;
 
 #[derive(Debug, Default)]
@@ -253,8 +252,7 @@ impl Roster {
             Who::Numbered(no) => Some(no),
             Who::Unnumbered(..) => None,
         };
-        // The epoch is new, so a binding with a higher one can only come from a newer leader. In that case, no edge
-        // receives this leader's replies.
+        // The epoch is new, so a binding with a higher one can only come from a newer leader.
         let Ok(old) = self.presence.bind(who, binding) else { return };
         if let Some(no) = numbered {
             if let Some(old) = old {
@@ -329,7 +327,7 @@ impl Roster {
         }
     }
 
-    /// Notes that a terminal has disconnected from an edge, which may have sent it away.
+    /// Notes that a terminal has disconnected from an edge: in `sent_away` if the edge is leaving, else in `just_left`.
     pub(super) fn note_left(&mut self, node: NodeId, no: TerminalNo) {
         if self.edges.get(node).is_some_and(Edge::is_leaving) {
             self.sent_away.insert(no);
@@ -438,7 +436,7 @@ impl Roster {
     }
 
     /// Moves a client's binding from `Who::Unnumbered` to the number `no`, so that it can be owed pushes. Returns
-    /// whether a binding was moved. A client gets a number when it is registered, or with its first
+    /// whether a binding was moved. A connected client gets a number when it is registered, or with its first
     /// replicated subscription.
     pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let replaced = self.edge_of(no);

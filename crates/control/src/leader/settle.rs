@@ -92,7 +92,7 @@ impl Settling {
     }
 
     /// Retries the drops that failed. Drops the QoS 0 pushes of earlier leaders for the terminals that are offline,
-    /// once all edges have reported their terminals.
+    /// once the pushes in flight are known.
     pub(super) fn settle_offline(
         &mut self,
         cx: &mut Context,
@@ -144,7 +144,7 @@ impl Settling {
     }
 }
 
-/// Drops QoS 0 pushes of earlier leaders for the terminals that are offline, and counts them as handed to the others.
+/// Drops earlier leaders' QoS 0 pushes for offline or quiet terminals, and records the pushes as handed to bound ones.
 fn drop_offline(
     cx: &mut Context,
     flight: &mut InFlightPushes<'_>,

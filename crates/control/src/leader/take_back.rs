@@ -46,12 +46,12 @@ impl TakingBack {
                 return step.into_proposal(false);
             };
             self.after = push;
-            // Skip the waves that are not dispatched yet: their hints may still list these terminals, and hand them the
-            // push.
+            // Skip the waves that are not dispatched yet: their hints may still list the terminals, so dispatch may yet
+            // send them the push.
             for part in cx.tables.taken_back(push).iter().filter(|part| part.wave <= dispatched) {
                 step.settle(cx, flight, part);
-                // Check after each wave: a push that expires in a time zone has one per language, and each may take a
-                // megabyte.
+                // Check after each wave: a push may have one wave per language in a time zone, and the terminal set of
+                // each wave may take a megabyte.
                 if step.is_full() {
                     break;
                 }

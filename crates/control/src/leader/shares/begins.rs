@@ -80,8 +80,8 @@ impl Shares {
                 self.begins.remove(&key);
             }
         }
-        // Apply ignores a `Begin` whose connection has lost the session. Check that each exchange exists,
-        // because its push would otherwise stay assigned to that member.
+        // Apply ignores a `Begin` whose connection has lost the session. So check that these members' exchanges in
+        // `found_begun` exist. Otherwise a push would stay with a member that has no exchange for it.
         self.check_found_begun(cx, |member| {
             steps.iter().any(|step| step.no == member && share_begun_in(step).is_some())
         });

@@ -42,8 +42,8 @@ pub(super) enum HoldReason {
     Reconnected(Leaving),
     /// An edge may still send a receipt that settles the push. After `until_ms`, the push goes back to its share.
     ReportedReceipt { until_ms: u64 },
-    /// A receipt is awaited from `edge`, without a time limit. The wait ends with the receipt, when a member turns out
-    /// to have the push, or when that edge resumes again or is lost.
+    /// A receipt is awaited from `edge`, without a time limit. The wait ends when the receipt arrives, a member turns
+    /// out to have the push, or that edge resumes again or is lost.
     ReceiptFrom {
         edge: NodeId,
         /// Whether the member may have had no persistent session, so that the log may lack a QoS 2 exchange that it
@@ -341,7 +341,7 @@ impl Shares {
         let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
         for (push, share) in unclaimed {
             // The member that had the push is unknown. To keep the push from being assigned before the receipt arrives,
-            // record the share as its holder or, for an older edge, any of the share's members there.
+            // record the share as its holder or, for an older edge, any of the share's members at that edge.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
@@ -558,8 +558,8 @@ impl Shares {
         if is_unrecorded { with_qos_2(cx, held) } else { Vec::new() }
     }
 
-    /// Returns whether a member's connection may still begin a QoS 2 exchange for a share. Its edge then writes the
-    /// push as soon as it gets `Committed`, which can overtake the request to close the connection.
+    /// Returns whether, from level 9, a member at a live edge may still begin a QoS 2 exchange for a share. The edge
+    /// would write the push as soon as it gets `Committed`, which can overtake the request to close the connection.
     pub(in crate::leader) fn may_begin_exchange(
         &self,
         cx: &Context,

@@ -164,7 +164,7 @@ impl Shares {
                     let may_be_begun = cx.tables.is_any_begun(rows.iter().map(|row| row.head.id()), share);
                     found += rows.len();
                     for row in rows {
-                        // If a member's edge turns out to have no link, its free window no longer counts.
+                        // Room may run out within the page, for example if a member's edge turns out not to be live.
                         if !self.turns.has_room(share) {
                             is_last = false;
                             break;
@@ -331,8 +331,8 @@ impl Shares {
         }
     }
 
-    /// Sends a share's queued QoS 0 messages that need not wait for any unassigned push, or only for pushes before
-    /// `next`.
+    /// Sends a share's queued QoS 0 messages that no longer wait for an unassigned push. The pushes before `next` count
+    /// as assigned.
     fn send_queued(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, next: PushId) {
         while let Some(Queued { order, transient, since_ms }) =
             self.queues.pop_if(share, |after| after < next || !self.turns.has_backlog(share, after))
@@ -447,9 +447,9 @@ impl Shares {
     ) {
         let push = item.push;
         if item.outcome == Outcome::NotWritten {
-            // Ignore the receipt if it can only be from an earlier holder. A disconnected member that is not in
-            // `leaving` holds a push only while its QoS 2 exchange exists, and the edge ends that exchange before it
-            // gives the push back.
+            // Ignore the receipt if it must be from an earlier holder. That is so if the current holder is not in
+            // `leaving`, and is either bound at another edge or disconnected with an unfinished QoS 2 exchange. (An
+            // edge ends that exchange before it gives the push back.)
             let holder = self.turns.holder(share, push).filter(|no| {
                 roster.is_bound_at(*no, node)
                     || self.leaving.contains_key(no)
