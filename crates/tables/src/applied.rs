@@ -19,8 +19,8 @@ pub enum Applied {
     Done,
     /// A command with this edge, lane and sequence number was applied before, in whole or in part.
     Duplicate,
-    /// The command is out of sequence, or its incarnation is not recorded, so the edge must resume. Holds the last
-    /// sequence number that was applied, or 0.
+    /// The command is out of sequence, or its incarnation is not recorded, so the edge must begin a new incarnation.
+    /// Holds the last sequence number that was applied, or 0.
     Gap(u64),
     /// The edge's incarnation was replaced or declared dead, or dates from before the cluster was restored or
     /// recovered.
@@ -52,12 +52,11 @@ pub enum Applied {
         outbound: Vec<Outbound>,
         /// The inbound QoS 2 packet ids that wait for PUBREL. Filled only for `OpenSession`.
         inbound: Vec<u16>,
-        /// The number of this command among all applied commands, counted from 1. This is not the log index:
-        /// one entry holds many commands. A subscription that this command made gets the messages that were
-        /// retained up to this number as retained messages, and later ones live. See
-        /// [`crate::Tables::retained`].
+        /// The number of this command among all applied commands, counted from 1. This is not the log index: one entry
+        /// holds many commands. A subscription that this command made gets the retained messages that were stored up to
+        /// this number, and gets later messages live. See [`crate::Tables::retained`].
         index: u64,
-        /// The last push id that was assigned before this command.
+        /// The last push id that had been assigned when the session was opened or changed.
         last_push: PushId,
     },
     /// A push was accepted and committed.
@@ -69,8 +68,8 @@ pub enum Applied {
         /// result.
         repeated: bool,
     },
-    /// The results of the pushes of a bundle, in order. An extra `Duplicate` follows if an earlier command has decided
-    /// some of the bundle's messages.
+    /// The results of the pushes of a bundle, in order. An extra `Duplicate` follows if an earlier command has already
+    /// accepted or refused some of the same messages.
     Bundle(Vec<Self>),
     /// A QoS 0 message was ordered among the pushes.
     Relayed {
@@ -214,8 +213,8 @@ pub enum Refusal {
          purged, remove retained messages, or raise its quota with `carillon app update --stored-bytes`"
     )]
     StoredQuota(u64),
-    /// A subscriber's backlog is far above its limit, and the app is set to refuse topic pushes then instead of
-    /// dropping them. Holds the backlog's length from which they are refused.
+    /// A topic push has a subscriber whose backlog is far above its limit, in an app with `--when-full wait`. Holds the
+    /// backlog length at which refusals begin.
     #[error(
         "a subscriber of this topic has {0} pushes waiting, and the app has `--when-full wait`: retry later; \
          `carillon doctor` names the subscriber"

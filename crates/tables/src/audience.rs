@@ -13,8 +13,6 @@
 //!   of user since the oldest push that it names. All `users` of an expression share these reads.
 //! - Every broad push stores its own audience, even if that is all terminals.
 //! - A push that depends on who is online writes that set to the log, up to 8 KiB per block.
-//!
-//! A dry run reads a RocksDB snapshot, so commits do not wait for it.
 
 mod ahead;
 mod eventual;
@@ -295,8 +293,8 @@ fn resolve_late(
     Ok(resolved.unwrap_or_default())
 }
 
-/// Refuses an audience that names a label if it is resolved for every wave, or if the label narrows terminal ids or
-/// aliases. Either would read the label's whole campaign again and again.
+/// Refuses a label in an audience that is resolved for every wave, and a label that narrows terminal ids or aliases.
+/// Either would read the label's whole campaign again and again.
 pub(super) fn check_campaigns(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -22,8 +22,8 @@ use super::{
 /// The approximate maximum number of rows that one step of background work may change. A step always handles at least
 /// one item.
 pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
-/// The maximum number of pushes that one step purges. From level 8, apply enforces this limit, and counts a
-/// bundle by its rows instead of its pushes.
+/// The most items that one step purges: a push is one item, and a bundle is one or more, depending on its rows. Below
+/// level 8, apply does not enforce this, so the leader limits the number of pushes to it.
 pub const PURGED_PER_STEP_MAX: u32 = 16 * 1024;
 
 /// A queue of background work, whose rows are ordered by time.
@@ -81,8 +81,8 @@ impl Tables {
         self.earliest(queue, now_ms.saturating_add(1)).is_some()
     }
 
-    /// Returns `Some` if a temporary number can be freed, because all pushes that may contain it are purged.
-    /// The value is the last of those pushes, for the number that has waited longest.
+    /// Finds the longest-waiting temporary number that can be freed, because all pushes that may contain it are purged.
+    /// Returns the last of those pushes.
     pub fn numbers_due(&self) -> Option<PushId> {
         let first = self.query(|view| {
             let oldest = PushId::new(view.agreed.partition, view.head.oldest_push);
@@ -114,7 +114,7 @@ impl Tables {
 }
 
 /// Estimates how many rows change when a push to `audience_len` terminals is accepted, released or expired: one for
-/// each terminal of a small or sparse audience, and some sets for each block.
+/// each of the first 1,024 terminals, and one per 1,024 terminals for the sets of their blocks.
 pub fn rows_of_push(audience_len: u64) -> u64 {
     audience_len.clamp(1, 1_024) + audience_len / 1_024
 }

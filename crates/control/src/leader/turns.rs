@@ -20,8 +20,8 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Returns the apps that have items in `queue` before `before_ms`, in the order of their turns. Until the queue is
-    /// indexed by app, returns a single `None`, which stands for all apps together.
+    /// Returns the apps found so far to have items in `queue` before `before_ms`, in the order of their turns. Returns
+    /// a single `None`, which stands for all apps, if items are due but the queue is not yet indexed by app.
     pub(super) fn next_apps(&mut self, cx: &Context, queue: Queue, before_ms: u64) -> Vec<Option<AppId>> {
         let Some(mut apps) = cx.tables.apps_due(queue, before_ms, &mut self.due) else { return vec![None] };
         let served = apps.partition_point(|app| Some(*app) <= self.last);

@@ -27,8 +27,8 @@ pub(super) struct Unbinder<'a> {
 }
 
 impl Unbinder<'_> {
-    /// Handles the end of a connection, and detaches its session if the connection still holds it. `is_under_way` means
-    /// that a command that creates a session for the terminal may be uncommitted.
+    /// Handles the end of a connection. Proposes to detach its session if the connection still holds one, or if
+    /// `is_under_way`: a command that creates a session for the terminal may be uncommitted.
     pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, state)) = self.roster.edges.on(link) else { return };
@@ -71,8 +71,8 @@ impl Unbinder<'_> {
         self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, app, terminal });
     }
 
-    /// Closes the connections of these signed-out terminals, before anything for their next users is dispatched. A
-    /// sign-out also revokes credentials, but edges need not be told: the leader checks them at every Bind and resume.
+    /// Closes the connections of these signed-out terminals, before anything for their next users is dispatched. Edges
+    /// are not told of the revoked credentials, because the leader checks credentials at every Bind and resume.
     pub(super) fn signed_out(&mut self, terminals: &[(AppId, TerminalId)]) {
         for (app, id) in terminals {
             if let Some((_, binding)) = self.roster.bound_as(&self.cx.tables, *app, id) {

@@ -36,8 +36,8 @@ pub(super) struct Unreported<'a> {
 }
 
 impl Unreported<'_> {
-    /// Logs the pushes that an edge may have written, before the end of its incarnation is logged. Also logs that its
-    /// terminals have lost their edge.
+    /// Logs the pushes that an edge may have written, before the end of its incarnation is logged. If the cluster has
+    /// fallbacks, also logs that the edge's terminals need time to reconnect.
     pub(super) fn of_lost_edge(&mut self, node: NodeId) {
         self.of_unreachable_edge(node);
         let bound = self.roster.by_edge().get(&node).map(|edge| edge.bound.clone()).unwrap_or_default();

@@ -47,8 +47,8 @@ impl Leader {
         }
     }
 
-    /// Starts the task that shares a queue with `answered`, because its next push may have been queued behind the step
-    /// that just ended. Releases and expiries each have two such tasks: one for costly pushes, and one for the rest.
+    /// Starts the task that shares a queue with `answered`, because one of its pushes may now be first in that queue.
+    /// Releases and expiries each have two tasks: one for pushes with a costly audience, and one for the rest.
     fn begin_other_task_of_queue(&mut self, answered: PeriodicTask) {
         match answered {
             PeriodicTask::ReleasePushes => self.begin_task(PeriodicTask::ReleaseCostly),
@@ -59,9 +59,9 @@ impl Leader {
         }
     }
 
-    /// Handles the result of a step. If it succeeded and items remain that were due before it began, the next step
-    /// follows at once, since other proposals have had their turn. Newer items wait for the next tick, so that a
-    /// trickle costs few log entries.
+    /// Handles the result of a step. If it succeeded, the next step follows at once, unless all remaining items are
+    /// known to have become due since it was proposed. Those wait for the next tick, so that a trickle costs few log
+    /// entries.
     pub(super) fn step_answered(&mut self, task: PeriodicTask, result: &ProposalResult) {
         let began_ms = self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.make_due(task);
@@ -76,8 +76,8 @@ impl Leader {
         self.begin_other_task_of_queue(task);
     }
 
-    /// Handles the result of a search's page, or of the release or expiry of one costly push. After a success, the
-    /// task's next step follows at once.
+    /// Handles the result of a step that has scanned one page of pushes, or has released or expired one push with a
+    /// costly audience. After a success, the task's next step follows at once.
     pub(super) fn page_answered(&mut self, task: PeriodicTask, result: &ProposalResult) {
         self.periodic_tasks.answered(self.cx.now, self.cx.tables.applied(), task);
         self.periodic_tasks.make_due_after_pause(self.cx.now, task);
@@ -147,9 +147,8 @@ impl Leader {
     }
 
     pub(super) fn deferred_answered(&mut self, result: &ProposalResult) {
-        // A failed step may still be committed, and the leader then does not learn which terminals it freed.
-        // So all waiting pulls and Binds are retried after a failed step, the step that follows it, and the
-        // last step.
+        // A failed step may still be committed, and the leader then does not learn whose cut-offs it has finished. So
+        // all waiting pulls and Binds are retried after a failed step, the step that follows it, and the last step.
         let follows_failure = std::mem::replace(&mut self.has_deferred_step_failed, result.is_err());
         let freed = match result {
             Ok(Applied::Continued { freed }) if !follows_failure && self.cx.tables.deferred_len() > 0 => {
@@ -170,8 +169,8 @@ impl Leader {
         let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
         let turns = self.turns.entry(task).or_default();
         let awaited = |body| (body, Waiting::PeriodicTask(task));
-        // A search proposes any number of commands. An empty command behind them makes its next page wait for their
-        // commit.
+        // A task that scans pushes page by page proposes any number of commands per page. An empty command behind them
+        // makes its next page wait for their commit.
         let paged = |has_more: bool| has_more.then_some((CommandBody::Nothing, Waiting::Page(task)));
         match task {
             PeriodicTask::ExpirePushes => due::expire_pushes(cx, flight, turns, limit),

@@ -35,7 +35,7 @@ pub(super) struct Withheld {
 }
 
 impl Withheld {
-    /// Returns the push whose outcome must be known before `no` may be handed this row.
+    /// If this row's push is withheld from `no`, returns the id under which it is withheld.
     pub(super) fn awaited_by(&self, row: &OwedRow, no: TerminalNo) -> Option<PushId> {
         if self.withholds(row.of, no) || self.user_changes.withholds(row.head.id(), no) {
             return Some(row.of);

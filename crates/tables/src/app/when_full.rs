@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns whether this app's publishers are slowed and refused, instead of their messages being dropped.
+    /// Returns whether a subscriber's full backlog slows and then refuses publishers, instead of dropping messages.
     pub fn waits_when_full(&self, app: AppId) -> bool {
         self.query(|view| waits(view, app))
     }

@@ -35,8 +35,8 @@ const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 const LATE_SIZE_MAX: usize = PROPOSAL_LEN_MAX - 64 * 1024;
 /// The cost, in rows, of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
-/// An audience that reads every terminal is costly if the terminals number more than 1/`PUSHES_PER_STEP` of an entry's
-/// budget. It may use only that fraction, because many pushes share an entry.
+/// An audience that reads every terminal is costly if that takes more than 1/`PUSHES_PER_STEP` of an entry's budget.
+/// One push may use only that fraction, because many pushes share an entry.
 const PUSHES_PER_STEP: u64 = 16;
 
 impl Tables {
@@ -48,13 +48,13 @@ impl Tables {
         }
     }
 
-    /// Returns whether an audience, or a saved one in it, selects the terminals of a campaign.
+    /// Returns whether an audience, or a saved one in it, names a campaign's label.
     pub fn mentions_campaign(&self, app: AppId, audience: &Audience) -> bool {
         self.query(|view| Ok(saved::expanded(view, app, audience)?.is_ok_and(|it| mentions_campaign(&it))))
     }
 
-    /// Returns whether the leader must commit an entry before it resolves an audience ahead. A snapshot has
-    /// the time of its last entry, so on an idle cluster apply would reject the result as too old.
+    /// Returns whether the leader must commit an entry before it resolves an audience ahead. A snapshot has the time of
+    /// its last entry, so on an idle cluster apply could reject the result as too old.
     pub fn is_too_idle_to_resolve(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.applied().at_ms) >= departures::KEPT_MS / 5
     }
@@ -89,7 +89,7 @@ impl Tables {
     }
 
     /// Resolves the late audience of a push at `now_ms`, and adds it to a command that may release the next wave.
-    /// Returns the command unchanged if the result is too large for the log.
+    /// Returns the command unchanged if the push has no late audience, or the result is too large for the log.
     pub fn with_late_audience(&self, push: PushId, now_ms: u64, body: CommandBody) -> CommandBody {
         let true_ms = self.true_ms(now_ms);
         let resolved = self.or_record_failure(self.scan_all(|snapshot| late(snapshot, push, true_ms)));

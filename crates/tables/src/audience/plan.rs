@@ -1,7 +1,7 @@
 //! Evaluates any audience expression, after its saved audiences have been expanded.
 //!
 //! An identity push is evaluated block by block, and only in the blocks where the expression can match
-//! ([`Plan::blocks`]). Each block is narrowed from left to right, until it is empty.
+//! ([`Plan::blocks`]). In an `and`, each term tests only the terminals that the terms before it have selected.
 
 mod users;
 
@@ -133,7 +133,7 @@ enum Plan {
     And(Vec<Self>),
     Or(Vec<Self>),
     Not(Box<Self>),
-    /// The terminals that were seen within this many days, and those with a native address, which cannot connect.
+    /// The terminals that were seen within this many days. Terminals with a native address always count as seen.
     Seen(u8),
     /// The devices of some users.
     Users(BTreeMap<u16, RoaringBitmap>),

@@ -272,7 +272,6 @@ fn the_inbox_dismisses_a_push_for_which_another_device_was_enough() {
     let tv = TerminalNo(phone.0 + 1);
     let change = AttributeChange { alias: Some("user-1".to_owned()), ..AttributeChange::default() };
     w.apply(CommandBody::UpdateTerminals { app: APP, terminals: [phone, tv].into_iter().collect(), change });
-    // Set the address again, because the change of user may have ended the phone's access to the inbox.
     set_address(&mut w, phone);
     let enough = AcceptOption::Enough(Enough::Delivered);
     w.apply(CommandBody::accept_push(accept(Audience::All, Qos::AtLeastOnce), vec![enough]));

@@ -14,7 +14,7 @@ fn resume_after_logout(level: Level) -> (Vec<Sent>, Vec<(PushId, TerminalSet)>) 
     (resume(&mut w, level, &clients, &pushes), vec![(pushes[0], TerminalSet::one(nos[0]))])
 }
 
-/// Reports to a new leader that all clients have all pushes, and returns what the leader sends.
+/// Resumes edge 1 at a new leader, with all `pushes` in flight to all `clients`. Returns what the leader sends.
 pub(super) fn resume(w: &mut World, level: Level, clients: &[Client], pushes: &[PushId]) -> Vec<Sent> {
     w.change_leader();
     let link = LinkId(199);

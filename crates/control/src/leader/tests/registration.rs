@@ -184,10 +184,10 @@ fn a_newly_registered_client_keeps_at_most_one_of_two_connections_whichever_edge
                 )
             });
             let case = format!("the newer connection at {second_level:?}, resumed in the order {order:?}");
-            // An older edge cannot be sent the number, so even the newer connection must be made again there.
+            // An older edge cannot be sent the number, so the leader closes even the newer connection there.
             let must_reconnect = second_level == Level::V0_3;
-            // If the newer connection has ended before the other is reported, there is no conflict. The client's
-            // next connection takes over.
+            // If the newer connection is closed before the older one is reported, the leader sees no conflict. The
+            // older one then stays until the client's next connection takes over.
             let keeps_older = must_reconnect && order == [1, 0];
             assert_eq!(is_closed, [!keeps_older, must_reconnect], "{case}");
             assert_eq!(w.leader.roster.is_bound(no), keeps_older || !must_reconnect, "{case}");

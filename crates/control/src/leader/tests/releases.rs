@@ -273,7 +273,7 @@ fn schedule(w: &mut World, app: AppId, aliases: usize) -> PushId {
     push(w, CommandBody::accept_push(accept, vec![AcceptOption::LateAudience]))
 }
 
-/// Returns the ids of the waves that pushes were released in, which are in the order of the releases.
+/// Returns the ids of these pushes' waves. A wave that was released later has a higher id.
 fn waves(w: &World, pushes: &[PushId]) -> Vec<PushId> {
     assert!(pushes.iter().all(|push| phase(w, *push) == ReleasePhase::Done));
     pushes.iter().flat_map(|push| w.tables.dispatched_as(*push)).collect()
@@ -281,7 +281,7 @@ fn waves(w: &World, pushes: &[PushId]) -> Vec<PushId> {
 
 #[test]
 fn a_release_does_not_wait_for_the_burst_of_another_app() {
-    // The second burst has costly audiences.
+    // In the second case, the audiences are costly.
     for (count, aliases) in [(300, 1), (20, 600)] {
         let (mut w, other) = two_apps();
         let burst: Vec<_> = (0..count).map(|_| schedule(&mut w, APP, aliases)).collect();
@@ -301,7 +301,7 @@ fn the_releases_of_an_app_keep_their_order_whatever_their_audiences_cost() {
     assert!(waves.len() == pushes.len() && waves.is_sorted(), "{waves:?}");
 }
 
-/// Advances by `ms`, and returns the number of pushes in the first release or expiry that is proposed.
+/// Advances by `ms`, and returns the number of pushes in the first release or expiry step without a costly audience.
 fn first_step(w: &mut World, ms: u64) -> Option<usize> {
     w.commits = false;
     w.pass(ms);
@@ -345,7 +345,7 @@ fn a_stage_that_waits_for_the_edges_does_not_hold_up_later_releases() {
     assert_eq!((phase(&w, staged), waves(&w, &later).len()), (ReleasePhase::Waiting, 2));
 }
 
-/// Sends a push with a late audience and a local time, whose expiry must first release its last wave.
+/// Sends a push with a late audience, a local time and a fallback, whose expiry must first release its last wave.
 fn at_local_time(w: &mut World, aliases: usize) -> PushId {
     let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
     w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));

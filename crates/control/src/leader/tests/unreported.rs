@@ -1,4 +1,4 @@
-//! Tests that the leader logs what it cannot learn from an edge about the connections that have ended.
+//! Tests that a push ends as sent if it may have been written to a connection, even if the edge never reports that.
 
 use super::*;
 

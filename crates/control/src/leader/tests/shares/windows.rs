@@ -5,7 +5,7 @@ use fabric_core::link::shares::SHARED_WINDOW;
 
 use super::*;
 
-/// One member on a link of this level, and the link of a publisher.
+/// Returns a world, a share, its only member, whose edge has this level, and the link of a publisher.
 fn one(level: Level) -> (World, TerminalNo, Client, LinkId) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
