@@ -1,7 +1,7 @@
 //! Stores the unfinished exchanges that a session resumes when its terminal reconnects: outbound deliveries, and
 //! inbound QoS 2 packet ids that wait for PUBREL (MQTT section 4.1.0, "Session state").
 //!
-//! A QoS 2 delivery has a row from its first PUBLISH until PUBCOMP. Each [`Step`] updates that row. A QoS 1 delivery
+//! A QoS 2 delivery has a row from before its PUBLISH until PUBCOMP. Each [`Step`] updates that row. A QoS 1 delivery
 //! gets a row if it is unacknowledged when its edge reports the end of the connection, and is then resent with the same
 //! packet id ([MQTT-4.4.0-1]). Resuming the session does not delete that row, so that a CONNECT that is proposed twice
 //! gets the same result. QoS 1 deliveries that were in flight on a lost edge without a row are still owed, and are sent
@@ -84,7 +84,7 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
                 renumber_held(txn, step.no, row)?;
             }
             // If a logout or a report to the inbox came before this step, the exchange continues with PUBREL. Store
-            // that now, because `is_recalled` cannot detect it once the push expires.
+            // that stage now, because `is_recalled` cannot detect the report, nor the logout once the push has expired.
             let is_taken = txn.has(Feature::SignIns) && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { begun };
             if let Some(row) = &before {
@@ -163,8 +163,8 @@ pub(super) fn replace_unacknowledged(
         }
         Ok(true)
     })?;
-    // No delivery has packet id 0. These temporary references keep replaced retained messages stored while the rows
-    // that refer to them are deleted and written again.
+    // These temporary pins keep replaced retained messages stored while the rows that refer to them are deleted and
+    // written again. They use packet id 0, which no delivery has.
     let bridging: Vec<_> = sent.iter().map(|(_, row)| Pin { id: row.push, no, packet_id: 0 }).collect();
     for pin in &bridging {
         pin.add(txn)?;
@@ -208,9 +208,9 @@ pub(super) fn resume_retained(
     Ok(())
 }
 
-/// Restores the rows of `earlier` QoS 1 deliveries that quiet hours may have kept the last connection from
-/// resending. An earlier connection wrote those pushes, so without their rows they would wrongly settle as
-/// never sent when they are withdrawn.
+/// Restores those of the `earlier` QoS 1 rows whose pushes quiet hours may be delaying. The last connection may not
+/// have resent or reported these pushes, but a connection before it wrote them. Without their rows, they would
+/// wrongly settle as never sent when they are withdrawn.
 fn keep_held(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -257,8 +257,8 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
 
 /// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, so that their PUBLISH is not
 /// resent. This applies to the pushes in `taken`, which a logout has removed or which reached the terminal another way.
-/// From level 9, it also applies to every push that is no longer pending for the terminal, because a logout lists only
-/// pending pushes.
+/// From level 9, it also applies to pushes that have already settled for the terminal, which a logout does not list.
+/// Exchanges for shares and for retained messages are left unchanged.
 pub(crate) fn end_settled(
     txn: &mut Txn<'_>,
     no: TerminalNo,

@@ -91,8 +91,8 @@ impl Tables {
         self.query(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
     }
 
-    /// If a connection before `next` has a will and its end is not logged yet, returns that connection's
-    /// edge. The caller must wait for that end, because only the end decides whether the will is published.
+    /// If a connection before `next` has a will, and neither its end nor its edge's is logged yet, returns that edge.
+    /// The caller must wait for one of these ends, because only the end decides whether the will is published.
     pub fn will_held_at(&self, no: TerminalNo, next: &Holder) -> Option<NodeId> {
         self.query(|view| {
             let Some(row) = read::<SessionRow>(view, &keys::session(no))? else { return Ok(None) };

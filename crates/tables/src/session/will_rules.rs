@@ -1,6 +1,6 @@
 //! Checks a will against the ACL rules that are in force when it is published.
 //!
-//! Apply has to do this, because no edge can if the terminal is offline or its edge is lost.
+//! Apply makes this check, because by then the terminal may be offline or its edge may be lost.
 
 use std::sync::Arc;
 

@@ -43,8 +43,8 @@ pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login) -> Result<Applied, StoreEr
     Ok(if matches!(applied, Applied::SignedIn { .. }) { applied } else { Applied::Done })
 }
 
-/// Gives a registered terminal the tags and alias of a login. A change of alias is a logout: what was pushed to the old
-/// alias must not reach the next user.
+/// Gives a registered terminal the tags and alias of a login. If the alias changes, the pending pushes to the old alias
+/// are stopped, so that they do not reach the next user.
 fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, StoreError> {
     let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(Applied::Done) };
     let own = overlay::own(txn, no, &row.attributes)?;

@@ -21,9 +21,9 @@ use crate::{
     },
 };
 
-/// The most terminals that one command deletes. Apply depends on this.
+/// The maximum number of terminals that one `Erase` command deletes. Apply depends on this.
 pub(crate) const TERMINALS_MAX: usize = 64;
-/// The most of a user's former terminals that one command takes from `abandoned`. Apply depends on this.
+/// The maximum number of a user's former terminals that one `Erase` command handles. Apply depends on this.
 const ABANDONED_MAX: usize = 256;
 
 impl Tables {
@@ -78,7 +78,7 @@ fn cover_abandoned(
     let mut terminals = abandoned::take(txn, app, alias, ABANDONED_MAX)?;
     let next = terminals.get(ABANDONED_MAX - 1).copied();
     if next.is_none() {
-        // Only the history knows of a user who left before level 9.
+        // `abandoned` is written only from level 9, so look in `history` for terminals that the user left earlier.
         let user = aliases::number(txn, app, alias)?;
         for no in history::left_by(txn, app, user)?.iter().map(TerminalNo) {
             if !abandoned::is_recorded(txn, no)? && history::last_user(txn, app, no)? == Some(user) {

@@ -20,7 +20,7 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// The most campaigns of an app whose totals are kept. A further one displaces the oldest.
+/// The maximum number of campaigns per app whose totals are kept. A new campaign then displaces the oldest.
 const CAMPAIGNS_MAX: u64 = 100_000;
 /// Creating totals for a campaign removes those of up to this many others, if they have expired or the app
 /// has too many.

@@ -14,8 +14,8 @@ use crate::{
     storage::{error::StoreError, txn::Txn},
 };
 
-/// Settles these pushes for the terminal, and ends their QoS 2 exchanges so that none is sent again. Each push comes
-/// with whether it may be in flight.
+/// Settles these pushes for the terminal, and moves their QoS 2 exchanges on to PUBREL so that no PUBLISH is resent.
+/// The flag beside each push says whether it may be in flight.
 pub(crate) fn apply(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -38,8 +38,8 @@ pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<
         }
     }
     sign_out::cut_off_pushes(txn, app, &[no], false)?;
-    // `cut_off_pushes` may have deferred the pushes in `begun`, and deferred work does not end their QoS 2 exchanges.
-    // So settle those that the logout covers, and end their exchanges now.
+    // `cut_off_pushes` may have deferred the pushes in `begun`, and deferred work does not change QoS 2 exchanges.
+    // So settle those that the logout covers now, and move their exchanges on to PUBREL.
     let mut taken = Vec::new();
     for id in begun {
         let Some(mut push) = PushSets::open(txn, id)? else { continue };

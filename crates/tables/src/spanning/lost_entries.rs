@@ -15,8 +15,8 @@ use crate::{
 const SKIPPED_MIN: u64 = 1 << 32;
 /// A clock that reads less than this, a day in 2020, has not been set.
 const PLAUSIBLE_FROM_MS: u64 = 1_600_000_000_000;
-/// [`Era::next`] advances by one second even if the clock is behind. So a counter counts as ahead of the
-/// clock, or behind it, only if they differ by more than this.
+/// A counter counts as ahead of the clock, or behind it, only if they differ by more than this. The time may be the
+/// start of an era, which [`Era::next`] advances by one second even if the clock is behind.
 const ERA_STEP_US: u64 = 1_000_000;
 const APPS_SKIPPED_MIN: u32 = 1 << 16;
 /// Terminal numbers are too scarce to be derived from the clock. Instead, 1/`TERMINALS_SKIPPED_OF` of the
@@ -83,8 +83,8 @@ pub(super) fn beyond(counter: u64, LostPeriod { from_ms, wall_ms }: LostPeriod) 
 /// Like [`beyond`], for the 32-bit numbers by which tokens and credentials name their app.
 ///
 /// App numbers jump to the seconds since 1970. A burst of new apps can outrun that, so at least
-/// `APPS_SKIPPED_MIN` numbers are always skipped. Only whole multiples of that are added to the clock. Two
-/// successors of the same data that start at different times thus still get different numbers.
+/// `APPS_SKIPPED_MIN` numbers are always skipped. The result is the clock plus a whole multiple of that constant,
+/// so that two successors of the same data that start at different times still begin at different numbers.
 fn beyond_app(last_app: u32, wall_ms: u64) -> u32 {
     let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
     let shortfall = last_app.saturating_add(APPS_SKIPPED_MIN).saturating_sub(wall_s);

@@ -57,7 +57,7 @@ pub struct Plan {
 pub struct Recovery {
     /// The position at which the successor's log begins.
     pub position: EntryPosition,
-    /// The wall-clock time of the recovery, in milliseconds since the epoch.
+    /// The wall-clock time of the recovery, in milliseconds since 1970.
     wall_ms: u64,
     settings: ClusterSettings,
     act: Act,
@@ -157,7 +157,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
 fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<(), StoreError> {
     let Some(key) = &plan.new_key else { return Ok(()) };
     if plan.is_rehearsal {
-        // Erase production's keys. An administrator of the rehearsal could otherwise obtain them from a backup.
+        // Erase production's private keys. The rehearsal's administrator could otherwise obtain them from a backup.
         signing::erase_secrets(txn)?;
         signing::install_key(txn, &key.clone().for_rehearsal())?;
     } else if was_rehearsal {

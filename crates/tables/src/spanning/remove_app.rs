@@ -114,7 +114,7 @@ fn next_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Re
             if row.app == app {
                 found.push((last, row.settled_at_ms));
                 if txn.has(Feature::BoundedRemoval) {
-                    // Approximates the rows of a small push, or the blocks of a broad one.
+                    // Larger audiences cost more: a small push has rows per terminal, and a broad one per block.
                     work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
                 }
             }
@@ -128,7 +128,7 @@ fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
     let (found, last) = next_pushes(txn, app, after, limit)?;
     for (push, _) in found.into_iter().filter(|(_, settled_at_ms)| settled_at_ms.is_none()) {
         let Some(mut sets) = PushSets::open(txn, push)? else { continue };
-        // Delete the audience filter, because the push may still be waiting for its late audience.
+        // Delete the audience filter first. While it says that a late audience is awaited, the push cannot settle.
         audience_filter::forget(txn, &sets)?;
         let pending = sets.in_state(txn, State::Pending)?;
         sets.settle(txn, &pending, State::Dropped(DropReason::TerminalDeleted))?;

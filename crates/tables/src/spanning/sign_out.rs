@@ -22,7 +22,7 @@ pub(super) fn end_deliveries(
     nos: &[TerminalNo],
     everything: bool,
 ) -> Result<u64, StoreError> {
-    // The pushes come first, because a session records which of them were handed out.
+    // Stop the pushes first, because ending a session deletes its record of which pushes were handed out.
     if txn.has(Feature::DeferredWork) {
         let taken = cut_off_pushes(txn, app, nos, everything)?;
         ending::end_discarding_wills(txn, nos)?;

@@ -30,8 +30,8 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// A sweep begins at least this long after the erasure that makes it due, so that one sweep covers a series of
-/// erasures.
+/// If no sweep is scheduled or running, an erasure schedules one at least this far ahead, so that one sweep covers a
+/// series of erasures.
 const DELAY_MS: u64 = 2_000;
 /// The cost, in rows, of examining a push. Its message and its aliases cost extra.
 const ROWS_PER_PUSH: usize = 6;

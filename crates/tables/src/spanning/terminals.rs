@@ -66,7 +66,7 @@ pub(crate) fn register_new(
     }
 }
 
-/// Deletes as many of the terminals as one entry has room for, with all their state. Their credentials stay revoked, so
+/// Deletes as many of the terminals as one entry has room for, with all their state. Revokes their credentials, so
 /// that an old credential is not valid for a terminal that registers the same id again.
 pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> Result<Applied, StoreError> {
     let Some(row) = app::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };

@@ -40,8 +40,8 @@ impl BlockCache {
         self.blocks.contains(&(push, block))
     }
 
-    /// Removes a block, so that the caller can change it without a copy. Until the block is inserted again, readers
-    /// load it from the database.
+    /// Removes and returns a block, either because it is outdated or so that the caller can change it without a copy.
+    /// Until the block is inserted again, readers load it from the database.
     pub(crate) fn take(&mut self, push: PushId, block: u16) -> Option<Arc<BlockSets>> {
         let slot = self.blocks.pop(&(push, block))?;
         self.len -= slot.len;

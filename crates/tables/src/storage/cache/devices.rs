@@ -6,8 +6,8 @@ use cluster_proto::{AppId, TerminalSet, rows::InlineText};
 use foldhash::fast::RandomState;
 use indexmap::{Equivalent, IndexMap};
 
-/// The most cached aliases. They take about 25 MiB if users have up to three devices, and at most 120 MiB. At the
-/// limit, a new alias replaces another.
+/// The maximum number of cached aliases. They take about 25 MiB if users have up to three devices, and at most 120 MiB.
+/// At the limit, a new alias replaces another.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 8 } else { 229_376 };
 /// An alias is not cached if it has more terminals than this, or is longer than `ALIAS_LEN_MAX` bytes.
 const DEVICES_MAX: u64 = 6;

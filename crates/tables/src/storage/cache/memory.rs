@@ -20,15 +20,15 @@ use crate::storage::{
 
 /// The number of consecutive terminals whose counts of owed small pushes are cached in one page.
 const PAGE_LEN: u32 = 1_024;
-/// The most cached pages of owed counts: enough for 16 million terminals, in 64 MiB. At the limit the cache is cleared,
-/// and counts are read again on demand.
+/// The maximum number of cached pages of owed counts: enough for 16 million terminals, in 64 MiB. At the limit the
+/// cache is cleared, and counts are read again on demand.
 const PAGES_MAX: usize = 16 * 1_024;
 const UNCOUNTED: u32 = u32::MAX;
 
 /// The maximum number of filters with cached subscribers. At the limit the cache is cleared.
 const FILTERS_MAX: usize = 50_000;
 
-/// Filters with more subscribers than this are not cached, because merging large sets costs more than reading them.
+/// Filters with more subscribers than this are not cached.
 const SUBSCRIBERS_MAX: u64 = 1_024;
 
 /// The subscribers of a filter: the union of its [`cluster_proto::rows::FilterChunk`]s.
@@ -42,7 +42,7 @@ pub(crate) struct Subscribers {
 /// Apply's caches. Queries read only `devices` and `filter_costs`.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    /// All non-shared wildcard filters that have a subscriber.
+    /// All wildcard filters that have a subscriber. A share's filter is listed without its `$share/name/` prefix.
     pub(crate) wildcards: Wildcards,
     /// The decoded login configuration, and the value of `LoginCounts::changes` when it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,

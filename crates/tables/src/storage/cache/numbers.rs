@@ -4,7 +4,7 @@
 
 use cluster_proto::{AppId, TerminalId, TerminalNo};
 
-/// The most cached terminals, which fill a hash table of 4 MiB. At the limit the cache is cleared.
+/// The maximum number of cached terminals, which fill a hash table of 4 MiB. At the limit the cache is cleared.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 56 } else { 114_688 };
 
 /// The app and number of terminals, by id. If several apps use the same id, only the terminal added last is cached.

@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 
 use crate::storage::keys::Key;
 
-/// The most cached blocks, which take at most 32 MiB. At the limit the cache is cleared.
+/// The maximum number of cached blocks, which take at most 32 MiB. At the limit the cache is cleared.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 4 } else { 4_096 };
 
 /// The committed rows of the opt-out indexes, by key. A row that does not exist is cached as an empty set.
