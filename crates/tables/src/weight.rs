@@ -2,7 +2,7 @@
 //! methods of `Tables` add estimates from the stored data.
 //!
 //! The proposer limits the weight of a log entry. Work beyond the weight depends on the stored data, and must be
-//! charged to the entry's budget and deferred. From level 9, debug builds check that for every entry.
+//! charged to the entry's budget and deferred. From level 9, debug builds panic if an entry does far more work.
 
 use cluster_proto::{
     AppId, Audience, Outcome, TerminalSet,
@@ -28,7 +28,7 @@ pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
 const SMALL: u64 = 4;
 /// The weight of opening or ending a session, of changing the user of a terminal, and of work of a similar size.
 const SESSION: u64 = 32;
-/// The weight of registering or changing a terminal, apart from its tags.
+/// The weight of registering or changing a terminal, apart from its tags and alias.
 const TERMINAL: u64 = 4;
 /// The number of devices that a user is expected to have.
 const TERMINALS_PER_ALIAS: u64 = 4;
@@ -51,7 +51,7 @@ impl Tables {
         })
     }
 
-    /// Returns the weight up to which pushes may share a bundle: [`ENTRY_WEIGHT_MAX`], unless a test has chosen less.
+    /// Returns the weight above which an edge's bundle is split: [`ENTRY_WEIGHT_MAX`], unless a test has chosen less.
     pub fn bundle_weight_max(&self) -> u64 {
         self.view().agreed.step_rows.into()
     }
@@ -68,7 +68,7 @@ impl Tables {
     }
 
     /// Estimates the rows that a command's pushes write for the subscribers of their topics. That work cannot be
-    /// deferred, because a push is accepted with its audience.
+    /// deferred, because the entry that accepts a push also stores its audience.
     pub fn weight_of_topics(&self, body: &CommandBody) -> u64 {
         let of_topic = |audience: &Audience, app, topic: &str| match audience {
             Audience::Topic => self.weight_of_topic(app, topic),

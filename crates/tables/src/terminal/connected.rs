@@ -1,7 +1,7 @@
 //! Stores the connected set: the terminals that may have a connection to which pushes are written.
 //!
 //! From this set, apply knows which terminals may have a push that no receipt has reported yet, and a new leader knows
-//! the terminals of an edge that never resumes. The rows are small, because every connect and disconnect rewrites one.
+//! the terminals of an edge that never resumes. Rows are kept small, because connects and disconnects rewrite them.
 
 use cluster_proto::{TerminalNo, TerminalSet, rows::ConnectedRow};
 use roaring::RoaringBitmap;
@@ -22,7 +22,7 @@ impl Tables {
         self.query(all)
     }
 
-    /// Returns whether an edge may still report a connection that a connection on another edge has taken over.
+    /// Returns whether, as of the last `RecordConnected`, an edge may still report a connection that was taken over.
     pub fn may_be_replaced(&self) -> bool {
         self.query(|view| Ok(view.get(&keys::may_be_replaced())?.is_some()))
     }

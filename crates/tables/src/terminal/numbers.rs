@@ -5,7 +5,7 @@
 //! that was accepted before then is purged, because then no set can contain it.
 //!
 //! # Limits
-//! A message that waits for an absent session delays the reuse of all numbers that were given up after it.
+//! A message that waits for an absent session delays the reuse of all numbers that were given up after it was accepted.
 
 use cluster_proto::{
     AppId, PushId, TerminalId, TerminalNo,
@@ -133,7 +133,7 @@ fn wait_for_purge(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Makes up to `limit` given-up temporary numbers reusable, if all pushes that may contain them are purged.
+/// Allows the reuse of at most `limit` waiting temporary numbers, once all pushes that may contain them are purged.
 pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
     let oldest = txn.push_id(txn.head.oldest_push);
     let mut purged = Vec::new();
@@ -154,7 +154,7 @@ pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), St
     Ok(())
 }
 
-/// Makes a given-up temporary number reusable early, because its app was removed with all pushes that may contain it.
+/// Allows the early reuse of a waiting temporary number. Only for an app whose pushes have all been removed.
 pub(crate) fn give_back_waiting(txn: &mut Txn<'_>, upto: PushId, no: TerminalNo) -> Result<(), StoreError> {
     txn.delete(keys::temporary_waiting(upto, no));
     give_back(txn, no)

@@ -85,7 +85,7 @@ impl Tables {
             })
     }
 
-    /// Returns whether an opt-out stops a push that is already released to a terminal. `push` must be its own id, not
+    /// Returns whether a terminal's opt-out stops a push even after the push's release. `push` must be its own id, not
     /// that of one of its waves.
     pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
         !self.declining(app, push, &TerminalSet::one(no)).is_empty()
@@ -340,7 +340,7 @@ pub(crate) fn index_step(
             None => _ = index(txn, app, no, names)?,
             Some(category) => {
                 let categories = categories::index(txn, app, no, &entries(names))?;
-                // An opt-out adds its terminals to the index at once. Undo that if this one has since lost its alias.
+                // An opt-out adds its terminals to the index at once. Undo that if the list no longer matches `no`.
                 if !categories.contains(category) && txn.has(Feature::PromptOptOuts) {
                     txn.set_mut(keys::out_of_category(app, category, no.block()))?.remove(no.0);
                 }
@@ -398,7 +398,7 @@ fn add_to_index(txn: &mut Txn<'_>, app: AppId, terminals: &RoaringBitmap) -> Res
     Ok(())
 }
 
-/// Indexes the other spellings of the aliases on each app's general list, when the cluster reaches level 8.
+/// Makes the aliases on each app's general list match all their spellings, when the cluster reaches level 8.
 pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     for app in txn.keys(&keys::apps(), usize::MAX)?.iter().filter_map(|key| keys::app_of(key)) {
         let mut aliases = Vec::new();
@@ -419,7 +419,7 @@ pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// A terminal's new id and alias, or `None` if the terminal is deleted.
+/// A terminal's id and current alias, or `None` if the terminal is deleted.
 pub(super) type Names<'a> = Option<(&'a TerminalId, Option<&'a String>)>;
 
 /// Updates the indexes for a terminal that is new, has a new alias, or is deleted. Returns whether any list matches it.

@@ -57,7 +57,7 @@ impl Tables {
         self.query(|view| defaults(view, app))
     }
 
-    /// Returns the distinct time zones of an app's terminals, without the app's default.
+    /// Returns the distinct time zones in the profiles of an app's terminals. The app's default is not added.
     pub fn time_zones(&self, app: AppId) -> Vec<String> {
         self.query(|view| zones(view, app))
     }
@@ -111,8 +111,8 @@ pub(crate) fn in_zone(
     set(tables, &keys::profile_index(app, ProfileField::TimeZone, block, zone.as_bytes()))
 }
 
-/// Returns, for each of the canonical language `tags`, the terminals whose language it matches best. A terminal that
-/// matches no tag is in no set.
+/// Returns, for each of the canonical language `tags`, the terminals for which that tag is the best match. A terminal
+/// whose language matches no tag is in no set.
 pub(crate) fn by_language(
     tables: &impl Read,
     app: AppId,

@@ -1,4 +1,4 @@
-//! Finds the terminals that are in their quiet hours. The caller supplies the local times, so apply can use this too.
+//! Finds the terminals that are in their quiet hours. Callers pass the local times, as apply has no zone database.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ impl Tables {
     }
 
     /// Returns how many profile changes this node has counted, and the terminals that have changed since that
-    /// number was `count`. The terminals are `None` if they are no longer known. Changes are counted only
-    /// once the cluster has had quiet hours.
+    /// number was `count`. The terminals are `None` without a `count`, or if they are no longer known. Changes
+    /// are counted only once the cluster has had quiet hours.
     ///
     /// A change of an app's defaults counts as a change whose terminals are unknown.
     pub fn profile_changes(&self, count: Option<u64>) -> (u64, Option<TerminalSet>) {

@@ -27,7 +27,7 @@ pub enum Standing {
 }
 
 impl Tables {
-    /// Returns the time, in seconds since the epoch, at or before which the terminal's issued credentials are revoked.
+    /// Returns a time in seconds since the epoch. The terminal's credentials that were issued up to then are revoked.
     pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
         self.query(|view| revoked_until(view, app, id))
     }

@@ -25,8 +25,8 @@ pub(crate) fn row(txn: &Txn<'_>, no: TerminalNo) -> Result<SignInRow, StoreError
     Ok(txn.read(&keys::sign_in(no))?.unwrap_or_default())
 }
 
-/// Returns the own attributes (`before`) that a terminal keeps when a command sets `alias`. If that replaces or removes
-/// an alias, the tags from the previous user's sign-in are left out.
+/// Returns what remains of a terminal's own attributes, `before`, when a command sets `alias`. If the command replaces
+/// or removes an alias, the tags from the previous user's sign-in are left out.
 pub(crate) fn inherited(
     txn: &Txn<'_>,
     no: TerminalNo,
@@ -42,8 +42,8 @@ pub(crate) fn inherited(
 }
 
 /// Clears a terminal's user tag keys and signed-out flag, and notes the pushes that wait for its new user. If the app
-/// asks for it, also notes the sign-out of the previous user. Must be called when a registered terminal's alias
-/// changes.
+/// signs users out when an alias changes, also removes the previous user's quiet hours and notes the sign-out. Must be
+/// called when a registered terminal's alias changes.
 pub(super) fn alias_changed(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -159,7 +159,7 @@ pub(crate) fn put(
         let was_native = is_native(txn, holder)?;
         if was_native {
             txn.put(keys::successor(app, holder), &SuccessorRow { no, is_current: true });
-            // Remove the successor of the terminal that gets the address, so that successors form no cycle.
+            // `holder` now links to `no`. Remove the link from `no`, so that `successors` finds no cycle.
             txn.delete(keys::successor(app, no));
         }
         previous = Some(PreviousHolder { no: holder, was_native });
@@ -175,8 +175,8 @@ pub(crate) fn put(
     Ok(previous)
 }
 
-/// If a terminal's last address was native, returns the terminals that have since taken it over, in order. They are all
-/// the same device.
+/// If a terminal's last address was native, returns the terminals that have since taken over that address, in order.
+/// They are all the same device.
 pub(crate) fn successors(
     tables: &impl Read,
     app: AppId,
@@ -204,8 +204,8 @@ pub(crate) fn insert(
     index::follow(txn, app, no, row, true)
 }
 
-/// Makes a terminal's address unusable. The terminal keeps it, so that its opt-outs can be copied to the next terminal
-/// that registers the address.
+/// Makes a terminal's address unusable. The address stays stored, so that this terminal's opt-outs can be copied to the
+/// next terminal that registers the address.
 pub(crate) fn void(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<AddressRow>(&keys::wake_address(no))? {
         let row = new_row(txn, row.address, NO_AUTHORITY);

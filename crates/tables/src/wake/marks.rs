@@ -40,7 +40,7 @@ impl Tables {
         self.query_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
     }
 
-    /// Returns those of `terminals` that a wake or their inbox may have given a push's message.
+    /// Returns those of `terminals` that may have received a push's message in a wake or from their inbox.
     pub fn sent_outside_mqtt(&self, push: PushId, terminals: &TerminalSet) -> TerminalSet {
         self.query(|view| wake_sets::claimed_or_exposed(view, push, &terminals.bitmap())).into()
     }

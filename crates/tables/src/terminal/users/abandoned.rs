@@ -1,5 +1,5 @@
-//! Remembers who last left each terminal without a user, from level 9, so that erasing that user also covers the
-//! terminal. The [history](super::history) is not enough: it has only the changes that matter to stored pushes.
+//! Remembers, from level 9, which alias a terminal had when its alias was last removed, so that erasing that user also
+//! covers the terminal. The [history](super::history) is not enough: it has only changes that matter to stored pushes.
 //!
 //! The rows hold a hash of the alias instead of the alias. They stay when the terminal gets another user.
 

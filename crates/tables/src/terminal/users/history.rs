@@ -1,7 +1,7 @@
 //! Remembers the users who have left terminals, for as long as any push from before they left is stored.
 //!
-//! Giving a terminal its first alias is not recorded: what the terminal did before belongs to the user who then signs
-//! in.
+//! Giving an alias to a terminal that has none is not recorded: what the terminal did without a user is attributed to
+//! the user who then signs in.
 
 use std::collections::BTreeMap;
 
@@ -155,7 +155,7 @@ pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> 
     aliases::update(txn, former.app, &former.alias, |row| row.departures += 1)
 }
 
-/// Returns the user number in a terminal's last recorded change of user. `record` skips some changes.
+/// Returns the number of the last user that the history has as leaving a terminal. [`record`] skips some changes.
 pub(crate) fn last_user(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<Option<u32>, StoreError> {
     let (mut last, [from, end]) = (None, [0, u64::MAX].map(|push| keys::former_user(app, no, PushId(push))));
     tables.scan(&from, end, &mut |key, bytes| {

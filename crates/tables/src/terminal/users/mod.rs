@@ -137,7 +137,7 @@ pub(crate) fn erase(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<(), St
     Ok(())
 }
 
-/// Returns the user of a terminal that has `alias`, and indexes it first if it got the alias before level 8.
+/// Returns the user number of a terminal that has `alias`. First adds the terminal to the index if it is missing there.
 fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, alias: &str) -> Result<u32, StoreError> {
     let mut user = column::get(txn, app, no)?;
     if user == column::NO_USER {
@@ -185,7 +185,7 @@ fn index_from(txn: &mut Txn<'_>, first: TerminalNo, limit: usize) -> Result<(), 
     Ok(())
 }
 
-/// Removes up to `limit` changes of user of a deleted app whose terminals are gone, and returns how many it removed.
+/// Removes up to `limit` of a deleted app's [`history`] entries, and returns how many. Its terminals must be gone.
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
     if !txn.has(Feature::UserIndex) {
         return Ok(0);

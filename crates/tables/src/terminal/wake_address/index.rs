@@ -1,4 +1,4 @@
-//! Indexes wake addresses by their service and by whether they are native or muted, from level 9 on.
+//! Indexes wake addresses, from level 9 on: by service, and whether they are native or muted (notifications denied).
 //!
 //! Each [`WakeAuthority`](cluster_proto::wake::WakeAuthority) has sets of its own, so that a command can void addresses
 //! without changing the index.
@@ -97,7 +97,7 @@ pub(crate) fn of_kind(
     Ok(sets.into_iter().fold(RoaringBitmap::new(), |all, (_, set)| all | set))
 }
 
-/// Returns whether the index has every address. It always has the native ones.
+/// Returns whether the index has every address. Native addresses need level 9, so it always has those.
 pub(crate) fn is_complete(tables: &impl Read) -> Result<bool, StoreError> {
     let level = read::<u32>(tables, &keys::format())?.unwrap_or(0);
     let is_indexed = level >= Feature::DeviceImport.level().number();
