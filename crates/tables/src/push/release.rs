@@ -4,8 +4,8 @@
 //! the audience. It gets a push id of its own when it is released, so that id order is dispatch order. Edges deliver
 //! the push under that id, and know nothing of plans. [`PushSets::open`] finds the push by any of its ids.
 //!
-//! Apply computes the waves. The leader proposes that it is time to continue, and supplies the number of terminals
-//! reached if a stage depends on it.
+//! Apply computes the waves. The leader proposes when to continue. If a stage depends on how many terminals the push
+//! has *reached*, that is, how many could have received it so far, the leader supplies that number too.
 
 use cluster_proto::{
     AppId, Feature, PushId, State, TerminalNo,
@@ -69,7 +69,7 @@ impl Tables {
         self.query_push(id, |view, push| released_at_ms(view, id, push))
     }
 
-    /// Estimates the rows that a step of a push reads to find its terminals' time zones.
+    /// Estimates how many rows one advance of a push's release reads to find its terminals' time zones.
     pub fn zone_rows(&self, push: PushId) -> u64 {
         self.query(|view| {
             let Some(sets) = PushSets::open(view, push)? else { return Ok(0) };
@@ -333,8 +333,8 @@ pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve)
     Ok(())
 }
 
-/// Runs the last release step of an expiring push at a local time, so that the terminals it has missed get their
-/// fallback.
+/// If an expiring push has a local time and a fallback, advances its release one last time. That starts the fallback
+/// deadlines of the terminals that got no wave.
 pub(super) fn finish_zones(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -388,7 +388,7 @@ fn resume_held(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Resu
     }
 }
 
-/// Deletes the rows of a purged push's waves, and returns roughly how many there were.
+/// Deletes a purged push's waves, translations, variants and frequency cap records. Returns a rough count of the rows.
 pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, StoreError> {
     let mut waves = localized::forget(txn, sets)?;
     for (wave, slice) in sets.waves(txn)?.iter() {
@@ -405,8 +405,8 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, St
     Ok(waves)
 }
 
-/// Runs the next step of a release, and schedules the one after it. Before a stage is released, the acknowledgements so
-/// far are divided by `of` and compared with the previous stage's minimum. `None` skips that check.
+/// Runs the next step of a release, and schedules the one after it. Before a stage is released, `acknowledgements / of`
+/// must reach the previous stage's minimum, or the release is held or halted. If `of` is `None`, that check is skipped.
 fn advance(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -481,8 +481,7 @@ fn advance_by_stage(
     let cursor = txn.read::<u32>(&keys::stage_cursor(sets.id))?;
     let of = of.filter(|_| cursor.is_none());
     let before = at.checked_sub(1).and_then(|before| stages.get(before));
-    // A terminal with a native push address cannot acknowledge, so it counts once its push service has accepted the
-    // wake.
+    // A terminal with a native address counts as having acknowledged once its push service has accepted the wake.
     let mut native = WakeSet::Native.all(txn, sets.id)?;
     if !native.is_empty() {
         native -= sets.all_in_state(txn, State::Delivered)?;

@@ -126,7 +126,7 @@ impl Tables {
 }
 
 pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> PushRecord {
-    // A push without a plan may still have waves, as a localized one does. It reports no release once they are out.
+    // A push that needs waves but has no plan is stored with `IMMEDIATE`. Hide its release once that is done.
     let is_immediate = row.options.release == Some(ReleasePlan::IMMEDIATE);
     let release = row.release.filter(|release| !is_immediate || release.phase != ReleasePhase::Done);
     PushRecord {

@@ -68,8 +68,8 @@ pub(super) fn scan_back_for(
     Ok(())
 }
 
-/// One uninterrupted range of a scan for one app. The run ends when it enters a new indexed span, and the first push
-/// that it visits there belongs to another app. The scan then asks the index for the app's next span.
+/// One uninterrupted range of a scan for one app. The run ends if the first push that it visits in a new, indexed span
+/// belongs to another app. The scan then asks the index for the app's next span.
 struct Run {
     app: AppId,
     span: PushId,

@@ -1,9 +1,9 @@
 //! *Takes back* a push: stops it for some of its terminals, while it continues for the others. That happens
 //! when the push expires in their time zone, or when another device of their user meets its `enough` option.
 //!
-//! Apply does not know who has the push in flight. It therefore suspends the delivery to those of the terminals to
-//! which the push is released, and leaves them pending, as a collapse does for those in flight. The leader finds them
-//! in the tables, and settles them with receipts. The unreleased terminals settle at once.
+//! Apply does not know which of these terminals have the push in flight. So for all to which the push is released, it
+//! suspends the delivery and leaves the push pending. The leader finds them in the tables, and settles them with
+//! receipts. The terminals to which the push is not released yet settle at once.
 
 use cluster_proto::{PushId, State, TerminalSet};
 use roaring::RoaringBitmap;

@@ -1,4 +1,4 @@
-//! Stores the variants of a push, and the terminals to which it has assigned each.
+//! Reads the variants of a push, and records which terminals are assigned to each.
 
 use cluster_proto::{
     PushId, TerminalNo,

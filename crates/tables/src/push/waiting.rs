@@ -92,8 +92,8 @@ impl Place {
     }
 }
 
-/// Returns whether a new push would replace a waiting one with the same collapse key. The new push must then
-/// wait too, or the user would get neither of them.
+/// Returns whether a new push would replace a waiting one with the same collapse key. The new push must then wait too,
+/// or the user would get neither of them. Always `false` for a push with a plan or with QoS 0.
 pub(crate) fn is_replacement(txn: &Txn<'_>, push: &AcceptPush) -> Result<bool, StoreError> {
     let key = &push.options.collapse_key;
     if key.is_none() || push.options.release.is_some() || push.message.qos == Qos::AtMostOnce {
@@ -109,8 +109,8 @@ pub(crate) fn is_replacement(txn: &Txn<'_>, push: &AcceptPush) -> Result<bool, S
     Ok(false)
 }
 
-/// If a due push waits for a user, and has expired or the user still has no terminal, takes it out of the release
-/// queue. Returns whether it did.
+/// Parks a due push that is waiting in its user's list, and returns whether it did. The push is parked if the user
+/// still has no terminal, or if the push has expired.
 pub(super) fn park(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
     let Some(user) = awaited_user(txn, push)? else { return Ok(false) };
     let must_wait = push.row.expires_at_ms <= txn.now_ms() || !has_device(txn, push.row.app, &user)?;

@@ -22,8 +22,7 @@ use crate::{
 /// The most steps of a paced release. A large audience at a slow pace is released in larger parts, less often. Steps
 /// that are cut short by `ByUser::rows_per_step` can exceed this limit and `WAVES_MAX`.
 const STEPS_MAX: u64 = 4_096;
-/// The most waves of a paced release. Each step makes a wave for every text, so a push with many texts gets fewer
-/// steps.
+/// The most waves of a paced release. A step may make one wave per text, so a push with many texts gets fewer steps.
 const WAVES_MAX: u64 = 4 * STEPS_MAX;
 
 /// The filters and options that the waves of one step share.
@@ -110,8 +109,8 @@ impl WaveWriter<'_> {
         Ok(beyond.is_none())
     }
 
-    /// Releases a localized push to its entire audience at once. Even if no terminal is pending, the fallback
-    /// deadline starts and best-effort subscribers get their copy, as they do for a push without a plan.
+    /// Releases a localized push to its entire audience at once. Even if no terminal is pending, the fallback deadline
+    /// starts and best-effort subscribers get their copy, as they do for a push without waves.
     pub(super) fn release_all(&self, txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
         let (pending, expires_at_ms) = (sets.pending_in(txn, Slice::All)?, sets.row.expires_at_ms);
         let pending = self.pass(txn, sets, pending)?;

@@ -1,8 +1,8 @@
 //! Looks up the waves in which a push with a plan was released. Each wave has a push id of its own.
 //!
 //! Paced waves are ranges of terminal numbers, so finding a terminal's wave takes one lookup. Stages use the same hash
-//! slices as the audience `sample:`, so the first stage always has the same terminals. The waves of a localized push
-//! store their [`members`] instead.
+//! slices as the audience `sample:`, so first stages of equal size select the same terminals in every push. The waves
+//! of a localized push store their [`members`] instead.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// For up to this many terminals, waves are looked up one by one, because a paced push can have thousands of waves.
+/// Up to this many terminals are looked up one by one, which avoids loading a paced push's thousands of waves.
 const LOOKED_UP_MAX: u64 = 64;
 
 /// The waves of a push, in the order of their release.
@@ -153,7 +153,7 @@ pub(super) fn with_terminal(
 ) -> Result<Option<(PushId, WaveRow)>, StoreError> {
     let mut found: Option<(PushId, WaveRow)> = None;
     let end = keys::prefix_end(&keys::waves_of(push));
-    // With waves by number, the scan ends at the first row. With stages, it visits at most one row per stage.
+    // If waves are ranges of numbers, a released terminal's wave is the first row. Stages have at most one row each.
     tables.scan(&keys::waves_from(push, no), end, &mut |key, bytes| {
         let wave = WaveRow::decode(key, bytes)?;
         if covers(wave.slice, no.0) != Some(false) {

@@ -69,8 +69,8 @@ fn read_page(
             ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
         }
     };
-    // The scan stops once it has found as many receipts as the push's counts imply. `sent` receipts cannot be
-    // counted like that, because a late acknowledgement lowers the count of sent terminals. If there are any,
+    // Unless receipts were purged, the scan stops once it has found as many as the push's counts imply. `sent` receipts
+    // cannot be counted like that, because a late acknowledgement lowers the count of sent terminals. If there are any,
     // the scan also continues up to the time at which the push settled, after which none can follow.
     let (marks, sent) = (count_marks(tables, sets.id)?, counts.of(State::Sent));
     let all =

@@ -53,7 +53,7 @@ pub(crate) fn record(
         push.close(txn)?;
     }
     ahead.finish();
-    // Only edges have connections.
+    // `steps` belong to connections, so only a command from an edge (`origin`) can have any.
     if let Some(origin) = origin {
         exchanges::steps(txn, origin, steps)?;
     }

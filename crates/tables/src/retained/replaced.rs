@@ -1,8 +1,8 @@
 //! Keeps a replaced or cleared retained message while a session's unfinished delivery refers to it ([MQTT-4.4.0-1]).
 //!
-//! From level 9, such a delivery *pins* its message. The message is copied only if a PUBLISH replaces or clears it
-//! while it is pinned, and the copy is deleted with the last pin. An app's copies count towards no quota, but take at
-//! most `retained_bytes_max`.
+//! From level 9, such a delivery *pins* its message. The message is copied only if it is replaced or cleared while it
+//! is pinned, and the copy is deleted with the last pin. An expired message is not copied. An app's copies count
+//! towards no quota, but take at most `retained_bytes_max`.
 
 use cluster_proto::{
     AppId, Feature, LeaderMs, Message, PushId, TerminalNo, link::RetainedMessage, rows::RetainedRow,
@@ -79,7 +79,7 @@ fn is_current(tables: &impl Read, id: PushId) -> Result<bool, StoreError> {
     Ok(tables.get(&keys::retained_id(id))?.is_some())
 }
 
-/// Copies a topic's retained message before it is replaced or removed, if an unfinished delivery refers to it and the
+/// Copies a topic's retained message before it is replaced or cleared, if an unfinished delivery refers to it and the
 /// app's copies stay within `retained_bytes_max`.
 pub(super) fn keep(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) -> Result<(), StoreError> {
     if !txn.has(Feature::RetainedRedelivery) || txn.get(&keys::retained_pins(row.id))?.is_none() {

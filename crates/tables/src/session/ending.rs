@@ -1,10 +1,10 @@
 //! Ends sessions: removes their subscriptions and exchanges, settles their pending topic pushes, publishes their wills,
 //! and frees their temporary numbers.
 //!
-//! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no
-//! connection and cannot be resumed, and the rest of its removal is deferred. The terminal's next session
-//! must wait for that. In a remnant, `SessionRow::present` says whether the last connection is still open,
-//! because the remaining subscriptions still deliver to that connection.
+//! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no connection and
+//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that. In a
+//! remnant, `SessionRow::present` says whether the last connection may still be open. That matters because the
+//! remaining subscriptions still deliver to such a connection.
 
 use std::collections::BTreeMap;
 
@@ -189,9 +189,9 @@ fn end_one(
     if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // For the shares that still have other members, record that every push so far may have been written, because
-        // this member's edge reports only later what it really wrote. If a share lost its other members before then,
-        // its pushes would otherwise settle as never sent.
+        // This member's edge reports only later what it has written. If a share lost its other members before that
+        // report, its pushes would settle as never sent. So for the shares that still have members, record that every
+        // push so far may have been written.
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;

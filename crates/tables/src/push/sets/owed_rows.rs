@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// Moves the owed rows of `pending` from the push's own id to the new wave `id`.
+    /// Moves the owed rows of `pending` from the push's own id to the new wave `id`, except rows of whole blocks.
     pub(crate) fn owe_wave(
         &self,
         txn: &mut Txn<'_>,

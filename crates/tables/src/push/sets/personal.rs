@@ -1,5 +1,5 @@
-//! Stores the *personal* terminals of a push: those that its audience selects by alias or through `users`. They lose
-//! the push when their user leaves.
+//! Stores the *personal* terminals of a push: those that its audience selects by alias or through `users`. When the
+//! user of such a terminal signs out, the push is settled for that terminal.
 
 use cluster_proto::{Feature, PushId, TerminalSet};
 

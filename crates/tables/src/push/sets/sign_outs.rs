@@ -27,7 +27,7 @@ use crate::{
 
 impl Tables {
     /// Returns how many pushes the terminal's last sign-out has settled so far, or `None` if that sign-out was not
-    /// deferred. Sign-outs of several terminals at once are not counted.
+    /// deferred. A sign-out of several terminals at once leaves the result unchanged.
     pub fn settled_by_deferred_sign_out(&self, no: TerminalNo) -> Option<u64> {
         self.query(|view| read(view, &keys::settled_by_deferred_sign_out(no)))
     }

@@ -1,5 +1,5 @@
-//! Decides for which terminals cut-offs settle one push, and in which states. The result does not depend on how long
-//! after the cut-off it is computed.
+//! Computes the *verdict* of cut-offs on one push: the terminals for which they settle it, and the final states. The
+//! result does not depend on how long after the cut-offs it is computed.
 
 use cluster_proto::{
     DropReason, PushId, PushKind, State,

@@ -36,7 +36,7 @@ impl PushSets {
         // The push cannot be in flight to a terminal to which it is not released.
         let in_flight = &self.released(txn, in_flight)?;
         self.settle(txn, &(handed_out - in_flight), State::Sent)?;
-        // Terminals for which a newer push had already replaced this one settle as collapsed instead.
+        // Terminals for which a newer push had already replaced this one settle as collapsed, whatever `reason` is.
         self.settle(txn, &(self.replaced(txn)? - in_flight), State::Collapsed)?;
         let left = self.all_in_state(txn, State::Pending)? - in_flight;
         self.settle(txn, &left, reason.state())?;
@@ -44,7 +44,7 @@ impl PushSets {
         self.mark_owed(txn, &waves, &pending, self.owed_value())
     }
 
-    /// Returns those of `terminals` whose sessions resume a delivery of the push, under any of its ids.
+    /// Returns those of `terminals` whose sessions have an unfinished delivery of the push, under any of its ids.
     pub(in crate::push) fn handed_out(
         &self,
         txn: &Txn<'_>,
