@@ -23,10 +23,10 @@ const MESSAGE_OVERHEAD: u64 = 64;
 /// The maximum number of bytes of live blobs that one compaction moves to reclaim space. A full rewrite ignores it.
 const BLOBS_MOVED_MAX: u64 = 1024 * 1024 * 1024;
 /// The name of a marker file in the database's directory. It holds the log index of the last erasure after which all
-/// database files were rewritten. A database that comes from another node has no marker, so it is rewritten.
+/// database files were rewritten. A database from another node has no marker, so it counts as not rewritten.
 const REWRITTEN: &str = "REWRITTEN";
 
-/// One bounded compaction.
+/// A compaction of one column family, or of a range of its keys.
 #[derive(Clone, Debug)]
 pub struct Compaction {
     family: Family,
@@ -62,7 +62,7 @@ impl Tables {
                 let compaction = |range| Compaction { family, range, blob_share: 0.0, writes };
                 compactions.extend(db.ranges(family)?.into_iter().map(compaction));
             } else if is_worthwhile(usage.blob_garbage, usage.blob_bytes) {
-                // A blob file stays for as long as one of its blobs is live.
+                // A blob file stays as long as one of its blobs is live, so freeing it means moving the live blobs.
                 let live = usage.blob_bytes.saturating_sub(usage.blob_garbage).max(1);
                 let moved = live.min(free / 4).min(BLOBS_MOVED_MAX);
                 let blob_share = moved as f64 / live as f64;

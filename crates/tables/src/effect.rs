@@ -13,9 +13,9 @@ use cluster_proto::{
 };
 use tokio::sync::mpsc;
 
-/// Once this many hints are queued, further ones are dropped and counted, unless their message is not stored.
+/// Once this many hints are queued, further ones are dropped and counted, except those for unstored messages.
 const EFFECTS_MAX: usize = 16 * 1024;
-/// Extra room in the queue of hints for messages that are not stored: enough for the full publish lanes of four edges.
+/// Extra room in the queue, only for the hints of unstored messages. Four edges' full publish lanes fit into it.
 const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
 /// The maximum number of terminals of one push in [`Effect::Direct`].
 pub const DIRECT_TARGETS_MAX: usize = 8;
@@ -48,7 +48,7 @@ pub enum Effect {
     Direct(DirectPushes),
     /// A QoS 0 message was ordered among the pushes. It is not stored as a push, so a rescan cannot find it.
     Relayed(Box<RelayedMessage>),
-    /// A push was recalled. The leader must ask the edges that have it in flight for its outcome.
+    /// An unsettled push was recalled. The leader must ask the edges that have it in flight for its outcome.
     Cancelled(PushId),
     Revoked {
         app: AppId,
@@ -111,7 +111,7 @@ pub struct AcceptedPush {
     pub head: PushHead<LeaderMs>,
     /// The id of the push. For a wave, this is the push that the wave belongs to.
     pub of: PushId,
-    /// When the push was accepted. `None` for a wave, whose delay is intended.
+    /// When the push was accepted. `None` for a wave, whose planned delay must not count as latency.
     pub accepted_at_ms: Option<LeaderMs>,
     pub message: Arc<Message>,
     /// The terminals that were pending when this value was built.

@@ -81,8 +81,8 @@ impl Tables {
         })
     }
 
-    /// Returns the serials of the password users that one command changed or removed, or `None` if that record is no
-    /// longer stored. `ordinal` is the value of [`LoginCounts::voided`] after the command.
+    /// Returns the former [`UserRow::serial`] of each password user that one command changed or removed, or `None` if
+    /// that record is no longer stored. `ordinal` is the value of [`LoginCounts::voided`] after the command.
     pub fn voided_users(&self, ordinal: u64) -> Option<VoidedUsers> {
         self.query(|view| read(view, &keys::voided_users(ordinal)))
     }

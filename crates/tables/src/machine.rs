@@ -80,8 +80,8 @@ impl StateMachine {
         self.apply_observed(entries, membership, effects, || ())
     }
 
-    /// Like [`Self::apply`], and calls `after_commit` after each transaction. The entries are divided into
-    /// several transactions if they change much.
+    /// Like [`Self::apply`], and calls `after_commit` after each transaction. When a transaction is full, it is
+    /// committed and the remaining entries go into a new one.
     pub fn apply_observed(
         &mut self,
         entries: Vec<(EntryPosition, Option<CommandBatch>)>,

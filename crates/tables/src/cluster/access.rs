@@ -1,6 +1,6 @@
 //! Records the API tokens and when each was last used, and applies the commands for tokens and signing keys.
 //!
-//! Records expire by log time, so a clock that jumps ahead and back cannot make a revoked token valid again.
+//! Revocations expire by log time, so a clock that jumps ahead and back cannot make a revoked token valid again.
 
 use cluster_proto::{
     access::{AccessChange, TokenRow},

@@ -42,8 +42,8 @@ fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError>
     Ok((app, if app.is_some() { act.shelf } else { Shelf::Routine }))
 }
 
-/// Returns the app of a routine audit record, or `None` for other records, which name no users. `owner` is the app
-/// whose list (shelf) holds the record, or `None` for the cluster's.
+/// Returns the app of a routine audit record, or `None` if the record is not routine or its app is unknown. `owner` is
+/// the app whose list (shelf) holds the record, or `None` for the cluster's.
 pub(super) fn routine_app(
     tables: &impl Read,
     owner: Option<AppId>,
@@ -84,9 +84,9 @@ pub(crate) fn redact(
     Ok(None)
 }
 
-/// Adds an app that is being removed to the list of deleted apps whose audit records are kept. If that list
-/// is full, first deletes up to `limit` records of its oldest app. Returns `false` if records remain, and the
-/// caller must then call this again.
+/// If an app that is being removed has its own audit records, adds the app to the list of deleted apps whose records
+/// are kept. If that list is full, first deletes up to `limit` records of the list's oldest app. Returns `false` if the
+/// oldest app may have more records; the caller must then call this again.
 pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     if !txn.has(Feature::AppAudit) || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
         return Ok(true);

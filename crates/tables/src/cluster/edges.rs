@@ -61,7 +61,7 @@ impl Tables {
         !self.known_edges(1).is_empty() || !self.lost_edges().is_empty()
     }
 
-    /// Returns which messages of a numbered command were refused, and why. A command that is no bundle has one message.
+    /// Returns which messages of a numbered command were refused, and why. Only a bundle has several messages.
     pub fn refusals(&self, origin: &Origin) -> BundleResults {
         self.query(|view| refusals::find(view, origin))
     }

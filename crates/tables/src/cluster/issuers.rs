@@ -69,7 +69,7 @@ impl Tables {
 pub(super) fn note(txn: &mut Txn<'_>, id: &str, issuer: Issuer) -> Result<(), StoreError> {
     let above = keys::token_issuer(&issuer.id);
     if let Some(row) = txn.read::<IssuerRow>(&above)? {
-        // The issuer's link to its own issuer is kept until every token that exists now has expired.
+        // Keep the record of who issued `issuer` until every token that exists now has expired.
         let kept_until_ms = txn.now_ms().saturating_add(TTL_MAX_S * 1_000 + CLOCKS_DIFFER_MS);
         txn.put(above, &IssuerRow { kept_until_ms, ..row });
     }
@@ -78,8 +78,8 @@ pub(super) fn note(txn: &mut Txn<'_>, id: &str, issuer: Issuer) -> Result<(), St
     Ok(())
 }
 
-/// Removes the record of who issued an expired token. If tokens that it issued may still be valid, queues the token
-/// again for the time at which the record can be removed.
+/// Removes the record of who issued an expired token. If tokens that it issued may still be valid, keeps the record
+/// instead, and schedules another expiry for the token.
 pub(super) fn expire(txn: &mut Txn<'_>, id: &str) -> Result<(), StoreError> {
     if !txn.has(Feature::TokenIssuers) {
         return Ok(());

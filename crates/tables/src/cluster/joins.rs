@@ -25,8 +25,8 @@ const CLOCK_FROM_S: u64 = 1_767_225_600;
 const CLOCK_PERIOD_S: u64 = 900_000_000;
 
 impl Tables {
-    /// Returns the join tokens, the waiting nodes and the last assigned node id, or `None` if no `JoinChange` has
-    /// succeeded yet.
+    /// Returns the join tokens, the control nodes that wait to become members and the last assigned node id, or `None`
+    /// if no `JoinChange` has succeeded yet.
     pub fn joins(&self) -> Option<JoinsRow> {
         self.query(|view| read(view, &keys::joins()))
     }

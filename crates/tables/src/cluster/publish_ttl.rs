@@ -1,7 +1,6 @@
 //! The setting `publish-ttl`: how long a PUBLISH or will without an expiry is kept.
 //!
-//! Below level 8, `ttl-default` applies instead. It also applies if an operator has changed it and has not set
-//! `publish-ttl`.
+//! `ttl-default` applies instead below level 8, or if an operator has set `ttl-default` but not `publish-ttl`.
 
 use cluster_proto::{
     Feature,

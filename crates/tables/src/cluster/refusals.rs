@@ -1,9 +1,9 @@
 //! Remembers which numbered commands of edges were refused, and why.
 //!
-//! A refused command uses up its sequence number, like a successful one, and the response may be lost with
-//! the link. Without this record, an edge that sends the command again would take the duplicate for a
-//! success. A refusal is kept until the edge must have received its response and no new message can name it
-//! as its [`Predecessor`]. Below level 9, only the last 1,024 refusals of a lane are kept, without reasons.
+//! A refused command uses up its sequence number, like a successful one, and the response may be lost with the link.
+//! Without this record, an edge that sends the command again would take the duplicate for a success. A refusal is kept
+//! at least as long as the edge can resend the command or name it as the [`Predecessor`] of a new message. Below level
+//! 9, only the last 1,024 refusals of a lane are kept, without reasons.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 

@@ -31,7 +31,7 @@ impl Tables {
     /// Returns whether this cluster was restored as a rehearsal. A rehearsal has production's settings, and must not
     /// use the buckets, CAs and other services that those name.
     pub fn is_rehearsal(&self) -> bool {
-        // Negated, so that a failed read, which returns `false`, counts as a rehearsal.
+        // `query` returns `false` if the read fails. The negation makes that count as a rehearsal.
         !self.query(|view| {
             Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| !state.is_rehearsal()))
         })
@@ -40,7 +40,7 @@ impl Tables {
     /// Returns whether traffic to other services, such as bridges, webhooks and login hooks, is paused. In a rehearsal,
     /// it always is.
     pub fn is_outbound_paused(&self) -> bool {
-        // Negated, so that a failed read, which returns `false`, counts as paused.
+        // `query` returns `false` if the read fails. The negation makes that count as paused.
         !self.query(|view| {
             Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| state.outbound.is_none()))
         })
@@ -92,8 +92,8 @@ pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     }
 }
 
-/// Requests that the fallback deadlines restart at the next entry that has a time. The current entry may be a leader's
-/// blank entry, which has no time. Log time is then still that of the last entry before the outage.
+/// Makes the fallback deadlines restart at the first entry that has a time: the current one, unless it is blank. They
+/// cannot restart at once, because log time is still that of the last entry before the outage.
 pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = true;

@@ -7,8 +7,7 @@ use cluster_proto::{Feature, audit::Act};
 
 use crate::storage::{error::StoreError, keys, txn::Txn};
 
-/// If the action changes a kind of settings, records the current command as their revision. Must be called for every
-/// audited command that is not refused.
+/// If the action changes a kind of settings, stores the number of the current command as that kind's revision.
 pub(crate) fn note(txn: &mut Txn<'_>, act: &Act) {
     if let Some(settings) = act.settings().filter(|_| txn.has(Feature::ConfigurationFiles)) {
         let revision = txn.head.commands;

@@ -62,8 +62,8 @@ pub(super) fn revoke_all(
     Ok(Applied::Done)
 }
 
-/// Returns how many revocations an app may have now. Half of `ALL_APP_REVOCATIONS_MAX` is reserved, in equal
-/// parts for each app. Any app may use the other half.
+/// Returns how many revocations an app may have now. Half of `ALL_APP_REVOCATIONS_MAX` is reserved, in equal parts for
+/// each app. An app may exceed its part, up to `APP_REVOCATIONS_MAX`, while all apps together use at most half.
 fn capacity(txn: &Txn<'_>, app: AppId) -> Result<usize, StoreError> {
     const HALF: usize = ALL_APP_REVOCATIONS_MAX / 2;
     let others = rooms(txn)?.into_iter().filter(|(room, _)| room.is_some_and(|other| other != app));

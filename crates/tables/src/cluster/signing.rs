@@ -29,7 +29,7 @@ pub struct KeyRecord {
     pub kid: String,
     /// The period in which the key signed.
     pub signed: KeyRow,
-    /// When the key is removed, or `None` for the key that currently signs.
+    /// When the key is removed, or `None` if `signed` has no end, as for the key that currently signs.
     pub expires_at_ms: Option<u64>,
 }
 

@@ -39,7 +39,7 @@ pub(super) fn in_expression(text: &str, is_cut: bool) -> Vec<Candidate> {
     names_in(text).into_iter().map(candidate).collect()
 }
 
-/// Returns the candidates in an audit record that has an audience expression.
+/// Returns the candidates in an audit record that may contain an audience expression.
 pub(super) fn in_record(text: &str) -> Vec<Candidate> {
     let mut all = in_expression(text, false);
     if let Some((kept, _)) = text.rsplit_once(ELLIPSIS) {

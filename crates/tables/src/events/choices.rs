@@ -1,6 +1,6 @@
 //! Stores which kinds of events each app has chosen to record.
 //!
-//! Edges and the leader filter events by these choices. Apply records every event that it is given.
+//! Edges and the leader filter events by these choices. Apply does not.
 
 use cluster_proto::{
     AppId, Feature, Level,
@@ -51,7 +51,7 @@ pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Ap
     Ok(Applied::Done)
 }
 
-/// Replaces an app's choice of events, and returns whether the size limits allow the change.
+/// Replaces an app's choice of events, even if it is too large, and returns whether the size limits allow the change.
 pub fn set_choice(choices: &mut Choices, app: AppId, choice: Choice, level: Level) -> bool {
     let before = choices.size();
     choices.by_app.retain(|(of, _)| *of != app);

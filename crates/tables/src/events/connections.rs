@@ -1,7 +1,7 @@
 //! Writes connect and disconnect events.
 //!
-//! For each terminal, the two must alternate in the stream, whichever edges report them and however late. So a
-//! connection is remembered from its connect event until its disconnect event is written.
+//! While an app records them, a terminal's connects and disconnects must alternate in the stream, whichever edges
+//! report them and however late. So a connection is remembered from its connect event to its disconnect event.
 
 use cluster_proto::{
     AppId, Incarnation, NodeId, TerminalId,

@@ -97,8 +97,8 @@ fn take(
     let due_ms = keys::time_of(&key).ok_or_else(|| StoreError::damaged("deadline key", &key))?;
     let deadline = txn.read::<DeadlineRow>(&key)?;
     let app = if app.is_some() { app } else { timers::owner(txn, Queue::Fallback, &key)? };
-    // The app is unknown if the push is purged and the index of timers by app is still being built. The timer's index
-    // row then stays until the deadlines of the push's app are next processed.
+    // The app is unknown if the command named no apps and the push is purged. The timer's row in the index by app then
+    // stays until the deadlines of that app are next processed.
     txn.delete_timer(app.unwrap_or(timers::NO_APP), key);
     deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }

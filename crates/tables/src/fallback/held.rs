@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// The cost of examining a push or a batch, or of moving a deadline. Apply depends on this.
+/// The cost in rows of examining a push or a batch, or of moving a deadline. Apply depends on this.
 const ROWS_PER_ITEM: usize = 8;
 /// A listing examines at most this many pushes beyond its limit, to make up for those whose fallbacks have ended since
 /// they were held.

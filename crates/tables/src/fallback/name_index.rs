@@ -67,6 +67,7 @@ pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets, name: &str) -> Result<(
 }
 
 /// Returns the newer pushes that have this push's collapse key and name the user `name`, and how many rows were read.
+/// [`NEWER_MAX`] limits the search.
 pub(super) fn newer(txn: &Txn<'_>, push: &PushSets, name: &str) -> Result<(Vec<PushId>, u64), StoreError> {
     let Some(keyed) = push.keyed() else { return Ok(Default::default()) };
     let (hash, mut found, mut rows) = (hash(name), Vec::new(), 0);

@@ -1,8 +1,8 @@
 //! Postpones the hand-over of a terminal until it has had time to reconnect or be woken after an outage of the cluster
 //! or the loss of its edge.
 //!
-//! Such terminals get a further deadline. The number of these is limited, so that a series of failures cannot postpone
-//! a terminal for ever.
+//! Such terminals get a further deadline. A terminal is postponed at most `WAITS_MAX` times in a row, so that a series
+//! of failures cannot delay it for ever.
 
 use std::ops::RangeInclusive;
 
@@ -27,9 +27,9 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// The default wait after an outage is the fallback's own delay, clamped to this range. The minimum covers clients that
-/// back off for up to 30 s. The maximum equals `CATCH_UP_MINUTES`, the least time that a terminal gets to receive a
-/// push after its quiet hours.
+/// The default wait after an outage is the fallback's `after_ms`, clamped to this range. The minimum covers clients
+/// that back off for up to 30 s. The maximum equals `CATCH_UP_MINUTES`, the least time that a terminal gets to receive
+/// a push after its quiet hours.
 const DEFAULT_WAIT_MS: RangeInclusive<u64> = 60_000..=300_000;
 /// The most times that outages and lost edges may postpone a terminal's deadline.
 const WAITS_MAX: u64 = 5;
@@ -92,8 +92,8 @@ pub(super) fn postpone(
     Ok(())
 }
 
-/// Returns those of `terminals` that an outage or a lost edge has affected after `from_ms`, and the time of
-/// the latest such event.
+/// If an outage ended after `from_ms`, returns all `terminals` and the time of that end. Otherwise returns those that
+/// have lost their edge since `from_ms`, and the time of the latest loss.
 fn affected_after(
     txn: &Txn<'_>,
     terminals: TerminalSet,

@@ -19,8 +19,8 @@ use crate::{
     terminal::{profile, quiet},
 };
 
-/// After its quiet hours, a terminal gets the fallback's delay to receive the push, but at most this many minutes.
-/// Apply depends on this.
+/// After its quiet hours, a terminal gets the fallback's `after_ms` to receive the push, but at least
+/// `CATCH_UP_MINUTES` and at most this many minutes. Apply depends on this.
 const WAIT_MAX_MINUTES: u64 = 60;
 /// The longest time for which the quiet hours of a user's other devices postpone a hand-over. Without a
 /// limit, several devices' quiet hours could together cover the whole day. Apply depends on this.

@@ -45,8 +45,8 @@ impl Selection<'_> {
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
-    /// Returns whether a push that has no wave yet has had a deadline besides the one for terminals over their quota.
-    /// Missed time zones and named users create such deadlines.
+    /// Returns whether a push without waves has had a deadline besides the one for terminals over their quota. Such a
+    /// deadline is for named users, or for a missed time zone: one that was skipped or expired before its release.
     fn has_missed_zones(&self) -> bool {
         self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }
@@ -148,8 +148,8 @@ impl Selection<'_> {
         enough::reached_on_any_device(tables, self.push, terminals, |set| self.reached(tables, set))
     }
 
-    /// Returns whether no user has left the terminal since the push selected it. A change of user in the very
-    /// command that selected it does not count. Such a command first changes the user, and then releases the
+    /// Returns whether no user has left the terminal since the push selected it. A change of user in the command that
+    /// selected the terminal does not count, because such a command first changes the user, and then releases the
     /// pushes that waited for the new user.
     pub(super) fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
         Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at <= self.selected_at))
@@ -212,7 +212,8 @@ pub(super) fn is_called_off(tables: &impl Read, push: &PushSets) -> Result<bool,
     Ok(recalls::is_recalled(tables, push)? || tables.get(&keys::discarded_fallback(push.id))?.is_some())
 }
 
-/// Returns whether the user of a terminal in this state should still get the message.
+/// Returns whether a terminal in this state may be handed over. `Delivered` is included, because a fallback can require
+/// that the push was displayed or opened.
 fn still_needs_message(state: State) -> bool {
     match state {
         State::Pending | State::Delivered | State::Sent | State::Expired => true,

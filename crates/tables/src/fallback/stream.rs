@@ -1,11 +1,11 @@
-//! The stream of the terminals that an app's pushes have handed over.
+//! The stream of the terminals and users that an app's pushes have handed over. Each is one *item* for the webhook.
 //!
-//! It stores only *batches*, which are sets of terminal numbers. Ids and aliases are looked up when the
-//! stream is read. Receipts, recalls, opt-outs, logouts and deletions since the deadline also take effect
-//! then. A batch is purged with its push, and an unposted batch delays that purge (see `blocks_purge`).
+//! The stream stores only *batches*, which are sets of terminal numbers. Ids and aliases are looked up when the stream
+//! is read. Receipts, recalls, opt-outs, logouts and deletions since the deadline also take effect then. A batch is
+//! purged with its push, and an unposted batch delays that purge (see `blocks_purge`).
 //!
-//! If the app has a budget of items per period, items can be read only after a log entry has charged them to
-//! the budget. So a new leader neither exceeds the budget nor charges an item twice when it posts it again.
+//! If the app has a budget of items per period, items can be read only after a log entry has charged them to the
+//! budget. So a new leader that posts an item again neither exceeds the budget nor charges the item twice.
 
 use cluster_proto::{
     AppId, Feature, PushId, State, TerminalId, TerminalNo, TerminalSet,
@@ -34,8 +34,8 @@ use crate::{
     },
 };
 
-/// The longest time for which a batch or a held deadline keeps its push from being purged. It is limited because the
-/// oldest push delays the reuse of temporary numbers in all apps. Apply depends on this.
+/// The longest time for which an unposted batch or a held fallback keeps its push from being purged. It is limited
+/// because an old push delays the reuse of temporary numbers in all apps. Apply depends on this.
 const WAIT_MAX_MS: u64 = 30 * 86_400_000;
 
 /// One terminal or user that a push has handed over.

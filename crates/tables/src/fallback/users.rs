@@ -174,10 +174,10 @@ impl Users {
         Ok(found)
     }
 
-    /// Moves a user's candidates to a later deadline if the push has not had time to reach all of the user's
-    /// devices. That is so if the release has yet to reach one of the devices or the user's time zone, or has
-    /// done so less than the fallback's delay ago. Usually the deadline of that device's own wave hands the
-    /// user over first. The caller must store `row`.
+    /// Moves a user's candidates to a later deadline if the push has not had time to reach all of the user's devices.
+    /// That is so if the release has yet to reach one of the devices or the user's time zone, or has done so less than
+    /// the fallback's `after_ms` ago. Usually the deadline of that device's own wave hands the user over first. The
+    /// caller must store `row`.
     pub(super) fn postpone_until_released(
         &self,
         txn: &mut Txn<'_>,
@@ -226,9 +226,9 @@ impl Users {
         Ok(())
     }
 
-    /// Leaves at most one candidate of each user in `by_state`, and records those users as handed over. A candidate
-    /// that is a name has had no release, so it gets its variant here and counts towards the frequency caps. It is
-    /// removed if it is held out or capped.
+    /// Leaves at most one candidate of each user in `by_state`, and records those users as handed over. The push was
+    /// never released to a candidate that is a name, so such a candidate gets its variant and counts towards the
+    /// frequency caps here. It is removed if it gets a holdout variant, is capped, or fails [`needs_name`].
     pub(super) fn admit(
         self,
         txn: &mut Txn<'_>,
