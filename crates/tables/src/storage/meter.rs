@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use cluster_proto::limits::PAYLOAD_LEN_MAX;
 
-/// A value counts as one row, plus one for every this many bytes.
+/// Reading a value counts as one row, plus one row per `BYTES_PER_ROW` bytes.
 const BYTES_PER_ROW: usize = 1024;
 
 thread_local! {

@@ -1,7 +1,8 @@
 //! The storage layer under the other modules of this crate: the database, its keys and values, and its caches. It does
 //! not interpret commands.
 //!
-//! Apply reads and writes through a [`txn::Txn`], and queries read a [`view::View`]. Both implement [`db::Read`].
+//! Apply reads and writes through a [`txn::Txn`], and queries read a [`view::View`] or a [`db::Snapshot`]. All three
+//! implement [`db::Read`].
 
 pub(super) mod blocks;
 pub(super) mod budget;

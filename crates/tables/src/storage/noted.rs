@@ -13,7 +13,7 @@ pub(crate) struct ReceiptChanges {
     entry: Vec<(About, Note)>,
     /// For each push, how many terminals this entry has moved from sent to delivered.
     late: BTreeMap<PushId, u64>,
-    /// The transaction's counts for metrics and reports. An entry's states are added when the entry ends.
+    /// The transaction's counts for metrics and reports. [`Self::take`] adds each entry's notes to them.
     pub(super) tally: Tally,
 }
 

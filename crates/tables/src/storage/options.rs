@@ -9,7 +9,7 @@ use rustix::process::{Resource, getrlimit};
 use super::{error::StoreError, keys::Family, merge};
 
 /// The format version of RocksDB's table files. It is pinned because RocksDB's default changes, and older nodes must
-/// read these files in snapshots and after a downgrade. Change it only together with a level.
+/// read these files in snapshots and after a downgrade. Change it only with a new cluster level.
 pub const ROCKSDB_FILES: i32 = 7;
 
 /// Flushes and compactions hand their files to the disk in pieces of this size. Otherwise the final fsync writes a
@@ -22,10 +22,9 @@ const MEMTABLES_LEN_MAX: usize = 256 * 1024 * 1024;
 
 const BLOCK_CACHE_LEN: usize = 128 * 1024 * 1024;
 
-/// (tombstones, window): RocksDB compacts a file of owed rows early if any window of consecutive rows has
-/// this many tombstones. Settling a push deletes owed rows, and each scan for a terminal's backlog must skip
-/// their tombstones (measured: 450 µs instead of 80 per connecting terminal, after 10,000 broad pushes were
-/// settled).
+/// (tombstones, window): RocksDB compacts a file of owed rows early if any `window` consecutive rows include that many
+/// tombstones. Settling a push deletes owed rows, and each scan for a terminal's backlog must skip their tombstones
+/// (measured: 450 µs instead of 80 per connecting terminal, after 10,000 broad pushes were settled).
 const DELETIONS: (usize, usize) = (256, 512);
 
 /// The length of the prefix of owed keys that Bloom filters cover: the tag, and the terminal or block. A terminal's
@@ -37,7 +36,7 @@ pub(super) const OWED_PREFIX_LEN: usize = 5;
 const OPEN_FILES_MAX: i32 = 4096;
 
 /// Makes a memtable start each insert where the last row with the same tag went. A commit writes its rows in key order,
-/// so that place is near. The `rocksdb` crate has no setter for this option.
+/// so the search from there is short. The `rocksdb` crate has no setter for this option.
 const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1";
 
 /// The size of a memtable's Bloom filter, as a fraction of the memtable.
@@ -79,8 +78,8 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
     table.set_bloom_filter(10.0, false);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // Partition indexes and filters. The whole filter of a large file does not stay in the cache, and would be read
-    // from disk for every lookup (measured: 80 µs per registered terminal beyond a million).
+    // Split each file's index and Bloom filter into small blocks. The whole filter of a large file does not stay in the
+    // cache, and would be read from disk for every lookup.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_metadata_block_size(4 * 1024);
@@ -103,15 +102,15 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.set_blob_cache(cache);
         }
         Family::Owed => {
-            // Do not compress level 0, because most of these rows are deleted before their first compaction.
+            // Do not compress newly flushed files, because most owed rows are deleted before their first compaction.
             options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
             let (deletions, rows) = DELETIONS;
             options.add_compact_on_deletion_collector_factory(rows, deletions, 0.0);
             options.set_prefix_extractor(SliceTransform::create_fixed_prefix(OWED_PREFIX_LEN));
         }
         Family::Terminals | Family::Sessions | Family::Pushes | Family::Receipts => {
-            // Give memtables a Bloom filter, because every CONNECT, idempotency key and new address looks up rows that
-            // are not in the memtable.
+            // Give memtables a Bloom filter, because lookups for CONNECTs, idempotency keys and new wake addresses
+            // usually miss the memtable.
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
             options.set_memtable_whole_key_filtering(true);
         }
@@ -120,8 +119,8 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
     Ok(options)
 }
 
-/// The number of files that one database may keep open: a quarter of the process's limit, because terminals need most
-/// of it.
+/// The number of files that one database may keep open: a quarter of the process's limit, which leaves most file
+/// descriptors for connections.
 fn open_files_max() -> i32 {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     i32::try_from(limit / 4).unwrap_or(i32::MAX)

@@ -89,11 +89,11 @@ pub(crate) struct Txn<'a> {
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The late audience of a push as the leader has resolved it, if the current command carries one.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
-    /// The `keys::waiting_for_device` lists of the users to whom the current command has given a device. The release
-    /// of these pushes is attempted when the command ends.
+    /// The pushes that wait for a device of a user (`keys::waiting_for_device`) to whom the current command has given
+    /// one. Apply tries to release them when the command ends.
     pub(crate) users_found: Vec<PushId>,
-    /// The app and first push id of the `keys::span` row that this transaction last ensured, so that it is not looked
-    /// up for every push.
+    /// The app and first push id of the last `keys::span` row that this transaction has found or written. Further
+    /// pushes in that span skip the lookup.
     pub(crate) last_span: Option<(AppId, PushId)>,
     /// The blocks of broad pushes that this transaction has read or created, with its changes. They enter the block
     /// cache at commit.
@@ -523,8 +523,8 @@ impl Read for Txn<'_> {
         let changes = self.work.changes.in_order(Family::of(from));
         let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
-        // Count the seek as one row. Deleted rows are not counted, or the count would depend on whether their
-        // deletion is committed: the loop below sees only uncommitted deletions.
+        // Count the seek as one row. Rows that this transaction has deleted are not counted, because RocksDB hides
+        // committed deletions, and the count should not depend on when commits happen.
         meter::count(0);
         let mut visit = |key: &[u8], bytes: &[u8]| {
             meter::count(bytes.len());

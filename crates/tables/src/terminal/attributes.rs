@@ -18,7 +18,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns up to `limit` of an app's tag keys, or values of `key`, that start with `beginning`, shortest first.
+    /// Returns up to `limit` names that start with `beginning`, shortest first. The names are the app's values of the
+    /// tag `key`, or its tag keys if `key` is `None`.
     pub fn tag_names(&self, app: AppId, key: Option<&str>, beginning: &str, limit: usize) -> Vec<String> {
         self.tag_names_after(app, key, beginning, None, limit)
     }
@@ -37,7 +38,7 @@ impl Tables {
     }
 }
 
-/// Returns up to `limit` of the names under the key prefix `all` that start with `beginning` and follow `after`. Keys
+/// Returns up to `limit` of the names under the key prefix `all` that start with `beginning` and follow `after`. Names
 /// are sorted by length first, so this takes one seek per name and at most two per length.
 fn names(
     tables: &impl Read,

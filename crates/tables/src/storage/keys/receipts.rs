@@ -4,7 +4,7 @@ use cluster_proto::{AppId, receipts::Feed};
 
 use super::{Builder, Key, tag};
 
-/// (app, log index, part) → the deltas of that log entry.
+/// (app, log index, part) → the app's deltas of that log entry. An entry with large deltas has several parts.
 pub(crate) fn receipts(app: AppId, index: u64, part: u32) -> Key {
     Builder::new(tag::RECEIPTS).u32(app.0).u64(index).u32(part).done()
 }

@@ -24,17 +24,17 @@ pub(crate) fn edge_sessions(edge: NodeId) -> Key {
     Builder::new(tag::EDGE_SESSION).u64(edge.0).done()
 }
 
-/// (time, number): the detached session expires at that time.
+/// (time, number): the session, which has no connection, expires at that time.
 pub(crate) fn session_expiry(at_ms: u64, no: TerminalNo) -> Key {
     Builder::new(tag::SESSION_EXPIRY).u64(at_ms).u32(no.0).done()
 }
 
-/// The prefix of the expiry queue of detached sessions, earliest first.
+/// The prefix of the expiry queue of sessions, earliest first.
 pub(crate) fn session_expiries() -> Key {
     Builder::new(tag::SESSION_EXPIRY).done()
 }
 
-/// number → the retained messages that the session has not been sent yet.
+/// number → for each subscription with unsent retained messages, the position at which sending them continues.
 pub(crate) fn retained_left(no: TerminalNo) -> Key {
     Builder::new(tag::RETAINED_LEFT).u32(no.0).done()
 }

@@ -45,7 +45,7 @@ pub(crate) fn revocations(app: AppId) -> Key {
     Builder::new(tag::REVOKED).u32(app.0).done()
 }
 
-/// (day, block) → the registered terminals of all apps that were connected or newly registered on that day.
+/// (day, block) → the registered terminals of all apps that were seen on that UTC day.
 pub(crate) fn seen(day: u32, block: u16) -> Key {
     Builder::new(tag::SEEN).u32(day).u16(block).done()
 }
@@ -101,7 +101,7 @@ pub(crate) fn temporary_waiting_all() -> Key {
     Builder::new(tag::TEMPORARY_WAITING).done()
 }
 
-/// Exists while an edge may still report a connection that a newer connection of the same terminal has replaced.
+/// Exists while an edge may still report a connection that a connection on another edge has taken over.
 pub(crate) fn may_be_replaced() -> Key {
     Builder::new(tag::CONNECTED).u8(0).done()
 }

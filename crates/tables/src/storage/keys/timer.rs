@@ -4,7 +4,7 @@ use cluster_proto::AppId;
 
 use super::{Builder, Key, tag};
 
-/// (app, key): this key of a [queue in which apps take turns](crate::timers) belongs to the app.
+/// (app, key): the item with this key in a [queue of due work](crate::timers) belongs to the app.
 pub(crate) fn timer_of_app(app: AppId, key: &[u8]) -> Key {
     let mut indexed = Builder::new(tag::TIMER_OF_APP).u32(app.0).done();
     indexed.extend(key);

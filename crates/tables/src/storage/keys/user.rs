@@ -31,8 +31,8 @@ pub(crate) fn user_column(app: AppId, first: TerminalNo) -> Key {
     of_app(COLUMN, app).u32(first.0).done()
 }
 
-/// (app, terminal, last push id when the user left) → the user who left the terminal. A row with a made-up terminal
-/// only reserves the user's number.
+/// (app, terminal, last push id when the user left) → the user who left the terminal. `users::reserve_number` also
+/// writes such rows, with numbers that no terminal has, to keep a user's number assigned.
 pub(crate) fn former_user(app: AppId, no: TerminalNo, last_push: PushId) -> Key {
     Builder(former_users(app)).u32(no.0).u64(last_push.0).done()
 }
@@ -132,7 +132,7 @@ pub(crate) fn erased_terminal(app: AppId, id: &str) -> Key {
     Builder(erased(app)).u8(1).tail(id)
 }
 
-/// The log index at which an app's sweep for the data of erased users last finished.
+/// The log index at which the latest sweep for the data of erased users finished, whatever its app.
 pub(crate) fn swept_at() -> Key {
     Builder(has_records()).u8(5).done()
 }

@@ -80,7 +80,7 @@ pub(crate) fn imports(app: AppId) -> Key {
     Builder::new(tag::IMPORTED).u32(app.0).done()
 }
 
-/// (app, terminal) → the terminal that has taken its native address. The row outlives the terminal.
+/// (app, terminal) → the terminal that has taken its native address. The row stays if the former holder is deleted.
 pub(crate) fn successor(app: AppId, no: TerminalNo) -> Key {
     Builder(successors(app)).u32(no.0).done()
 }
@@ -95,7 +95,7 @@ pub(crate) fn inbox(no: TerminalNo) -> Key {
     Builder::new(tag::INBOX).u32(no.0).done()
 }
 
-/// terminal → the issue time up to which a credential counts as its previous user's, in seconds since the Unix epoch.
+/// terminal → a time in Unix seconds. Credentials issued up to then belong to the terminal's previous user.
 pub(crate) fn logged_out_at(no: TerminalNo) -> Key {
     Builder::new(tag::LOGGED_OUT_AT).u32(no.0).done()
 }

@@ -37,12 +37,12 @@ pub(crate) struct Agreed {
     pub(crate) has_rules: bool,
     /// The number of apps with an unfinished erasure.
     pub(crate) erasing_apps: u32,
-    /// Whether any terminal or app has had quiet hours.
+    /// Whether any app, user or terminal has ever had quiet hours.
     pub(crate) has_quiet_hours: bool,
     /// An upper bound on the ids of the pushes that are logged as possibly written to a connection that has since
     /// ended. Later pushes need no lookup of `keys::lost_connections`.
     pub(crate) written_upto: PushId,
-    /// Whether fallback deadlines restart at the next entry that has a time.
+    /// Whether fallback deadlines restart at the next entry with commands. Raft's own entries carry no time.
     pub(crate) must_restart_deadlines: bool,
     /// A copy of the row that all queues of deferred work share.
     pub(crate) deferred: DeferredRow,

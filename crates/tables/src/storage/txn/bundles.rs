@@ -174,8 +174,7 @@ impl Txn<'_> {
         let key = keys::push(id);
         let found = match self.with_value(&key, |bytes| StoredPush::decode(&key, bytes))? {
             Some(found) => Some(found?),
-            // Every bundle that this transaction has changed is in memory. This one is not, so the database
-            // has its current state.
+            // A bundle that this transaction has changed would have been found above, so the database is up to date.
             None => bundle_after(self.db, id)?,
         };
         if let Some(StoredPush::Bundle(bundle)) = &found {
@@ -231,7 +230,7 @@ impl Txn<'_> {
         self.bundles.open = Some(BundledMessages::with_capacity(capacity));
     }
 
-    /// Closes the open bundle and writes the row with its messages. Must be called before a push gets a row of its own,
+    /// Closes the open bundle and writes its messages as one row. Must be called before a push gets a row of its own,
     /// so that the push's id lies in no bundle's range.
     pub(crate) fn close_bundle(&mut self) {
         let last = self.bundles.open_mut().map(|(bundle, _)| bundle.last());
@@ -280,7 +279,7 @@ impl Txn<'_> {
         self.bundles.change(bundle.last(), |bundle| bundle.remove(ids));
     }
 
-    /// Replaces the row with a bundle's messages by one row for each of `ids`, the pushes that it still has.
+    /// Splits the row that holds a bundle's messages into one row for each of `ids`, the bundle's remaining pushes.
     pub(crate) fn set_messages_apart(&mut self, bundle: &Bundle, ids: &[PushId]) -> Result<(), StoreError> {
         let key = keys::payload(bundle.last());
         let row = self.get(&key)?.unwrap_or_default();

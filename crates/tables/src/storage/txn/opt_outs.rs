@@ -11,7 +11,7 @@ use crate::storage::{
 };
 
 impl Txn<'_> {
-    /// Calls `look` with the terminals in the block of an opt-out index under `key`.
+    /// Calls `look` with the terminals in the row `key`, which must be one block of an opt-out index.
     #[inline]
     pub(crate) fn show_opt_out_index<T>(
         &mut self,

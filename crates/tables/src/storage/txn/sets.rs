@@ -32,7 +32,7 @@ const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 pub(super) type Unread = BTreeMap<(PushId, u16), Vec<(State, RoaringBitmap)>>;
 
 impl Txn<'_> {
-    /// Writes the audience of one block of a new broad push.
+    /// Writes one block of a broad push's audience, and its marked targets. The block must not be stored yet.
     pub(crate) fn insert_block(
         &mut self,
         push: PushId,

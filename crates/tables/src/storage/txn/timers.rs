@@ -1,4 +1,4 @@
-//! Writes the rows of the queues that are ordered by time, together with their [index by app](keys::timer_of_app).
+//! Adds and removes items in queues of due work, and from level 9 also in their [index by app](keys::timer_of_app).
 
 use cluster_proto::{AppId, Feature};
 
@@ -14,8 +14,7 @@ impl Txn<'_> {
         self.put(key, value);
     }
 
-    /// Adds a key without a value to a timed queue and to the index by app. As for [`Self::insert`], the
-    /// key must not exist.
+    /// Like [`Self::put_timer`], for an item without a value. As for [`Self::insert`], the key must not exist.
     pub(crate) fn insert_timer(&mut self, app: AppId, key: Key) {
         if self.has(Feature::IndexByApp) {
             self.insert(keys::timer_of_app(app, &key), &());

@@ -24,7 +24,7 @@ impl Txn<'_> {
             .collect())
     }
 
-    /// Returns whether this transaction has not changed the key. If so, the row certainly does not exist.
+    /// Returns `true` if the row is certainly still absent, and `false` if this transaction has changed it.
     pub(crate) fn is_still_absent(&self, Unstored(key): &Unstored) -> bool {
         self.work.changes.get(key).is_none()
     }
