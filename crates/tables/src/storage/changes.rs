@@ -210,7 +210,7 @@ fn sort(rows: &IndexMap<Key, Row, RandomState>, places: &mut [Place]) {
 }
 
 impl Change {
-    /// Appends the change to `hashed`, the buffered input of `hash`; a long value is hashed at once. `Set` and `Filter`
+    /// Appends the change to `hashed`, the buffered input of `hash`; a long value skips the buffer. `Set` and `Filter`
     /// are first encoded as a `Put` or `Delete`, and a `Union` then moves `gained` into `earlier`.
     fn end_entry(&mut self, key: &[u8], hashed: &mut Vec<u8>, hash: &mut Xxh3) {
         if matches!(self, Self::Set(_) | Self::Filter(_)) {

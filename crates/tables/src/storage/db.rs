@@ -48,7 +48,7 @@ pub(crate) struct Db {
     pub(super) rocks: DB,
     pub(crate) directory: PathBuf,
     /// For each queue (see `keys::queue_of`), where scans may start, so that they skip the tombstones at its front.
-    /// Scans and commits both update this, but the view's lock keeps them from running at the same time.
+    /// Scans and commits both update this. The view's lock keeps a scan from overlapping a commit.
     pub(super) scan_starts: Mutex<ScanStarts>,
 }
 
@@ -214,8 +214,8 @@ impl Db {
     }
 }
 
-/// A cursor for looking up keys and ranges in ascending order. If they are close together, or most are empty, one seek
-/// serves several lookups.
+/// A cursor for looking up keys and ranges in ascending order. If few rows lie between them, one seek serves several
+/// lookups.
 pub(crate) struct Steps<'a> {
     rows: DBRawIterator<'a>,
     /// The prefix of the last seek.

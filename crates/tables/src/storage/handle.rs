@@ -147,7 +147,7 @@ impl Tables {
     }
 
     /// Waits until the database accepts writes. Call this before taking the view's write lock. Otherwise a
-    /// slow disk would block all readers, and heartbeats read the tables too.
+    /// slow disk would block all readers, including the leader's actor, which answers the edges' heartbeats.
     pub(crate) fn wait_for_room(&self, db: &Db) -> Result<(), StoreError> {
         *self.shared.waits_since.lock() = Some(Instant::now());
         let waited = db.wait_for_room();

@@ -61,7 +61,7 @@ impl Tables {
         })
     }
 
-    /// Returns the bytes on disk of each column family, without unflushed data. For tests and benchmarks.
+    /// Returns the bytes on disk of each column family, without unflushed data. For benchmarks.
     pub fn disk_usage(&self) -> Result<Vec<(&'static str, u64)>, StoreError> {
         let db = self.view().db.clone();
         Family::ALL.into_iter().map(|family| Ok((family.name(), db.disk_usage(family)?))).collect()

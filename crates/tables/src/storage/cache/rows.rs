@@ -41,7 +41,7 @@ impl RowCache {
         Some(known)
     }
 
-    /// Records the value that the database has for `key`. Must be called for every row that is written or deleted.
+    /// Records the value that the database has for `key`. Must be called whenever a cacheable row changes.
     #[inline]
     pub(crate) fn set(&mut self, key: &Key, value: Option<&[u8]>) {
         if keys::is_worth_caching(key) {

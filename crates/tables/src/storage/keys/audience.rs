@@ -41,7 +41,7 @@ pub(crate) fn opt_out_of(list: &[u8], key: &[u8]) -> Option<OptOut> {
     }
 }
 
-/// app → the number of names on its opt-out list. Absent if the list is empty.
+/// app → the number of terminal ids and aliases on its opt-out list. Absent if the list is empty.
 pub(crate) fn opt_out_count(app: AppId) -> Key {
     Builder::new(tag::OPT_OUT_COUNT).u32(app.0).done()
 }
@@ -105,7 +105,7 @@ pub(crate) fn tag_value_of<'a>(values: &Key, key: &'a [u8]) -> Option<&'a str> {
     str::from_utf8(key.get(values.len() + 4..key.len().checked_sub(2)?)?).ok()
 }
 
-/// push → the terminals that its audience selects by alias.
+/// push → the terminals that its audience selects by alias or through `users`, unless its bundle records them.
 pub(crate) fn personal(push: PushId) -> Key {
     Builder::new(tag::PERSONAL).u64(push.0).done()
 }

@@ -19,7 +19,7 @@ pub(crate) fn has_categories() -> Key {
     Builder::new(tag::CATEGORY).done()
 }
 
-/// push → its category.
+/// push → its category, unless its bundle stores that.
 pub(crate) fn push_category(push: PushId) -> Key {
     Builder::new(tag::CATEGORY).u8(PUSH).u64(push.0).done()
 }

@@ -46,7 +46,7 @@ pub(crate) fn dismissed_for(app: AppId, key: &str, no: TerminalNo) -> Key {
     Builder::new(tag::DISMISSED).u32(app.0).text(key).u32(no.0).done()
 }
 
-/// (app, collapse key, terminal, push): the terminal should stop showing the push. A broad push has a single row, under
+/// (app, collapse key, terminal, push): the push was dismissed for the terminal. A broad push has a single row, under
 /// a reserved terminal number. The bits of the push id are inverted, so that the newest push comes first.
 pub(crate) fn dismissed(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
     Builder(dismissed_for(app, key, no)).u64(!push.0).done()

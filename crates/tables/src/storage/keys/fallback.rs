@@ -1,4 +1,4 @@
-//! Keys for the fallbacks of pushes, their deadlines, and the terminals that were handed over.
+//! Keys for the fallbacks of pushes, their deadlines and the terminals that were handed over, and for quiet hours.
 
 use cluster_proto::{AppId, PushId, TerminalNo};
 
@@ -80,7 +80,7 @@ pub(crate) fn fallback_key(app: AppId, key: &str, no: TerminalNo, push: PushId) 
     Builder::new(tag::FALLBACK_KEY).u32(app.0).text(key).u32(no.0).u64(push.0).done()
 }
 
-/// The [`fallback_key`] with the same app and collapse key as `other`.
+/// Returns the [`fallback_key`] for `no` and `push`, with the app and collapse key of `other`, another such key.
 pub(crate) fn fallback_key_beside(other: &[u8], no: TerminalNo, push: PushId) -> Key {
     let prefix_len = other.len().saturating_sub(size_of::<u32>() + size_of::<u64>());
     Builder(Key::from(&other[..prefix_len])).u32(no.0).u64(push.0).done()
@@ -141,7 +141,7 @@ pub(crate) fn outage_ended() -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(4).done()
 }
 
-/// (block, interval of time) → the terminals that lost their edge then.
+/// (block, log time / 10 s) → the registered terminals that lost their edge in that interval.
 pub(crate) fn lost_terminals(block: u16, interval: u64) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(5).u16(block).u64(interval).done()
 }
@@ -151,8 +151,8 @@ pub(crate) fn outage_waits(push: PushId, ordinal: u32) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(6).u64(push.0).u32(ordinal).done()
 }
 
-/// push → how many users it names, if its fallback is per user. Set to 0 if the push expires while it is held. Also the
-/// prefix of its [`named_users`] keys.
+/// push → how many users it names, if its fallback is per user. Set to 0 if the push expires while its release is
+/// held. Also the prefix of its [`named_users`] keys.
 pub(crate) fn fallback_per_user(push: PushId) -> Key {
     Builder::new(tag::FALLBACK_LIMITS).u8(7).u64(push.0).done()
 }

@@ -50,7 +50,7 @@ pub(crate) fn user(app: AppId, name: &str) -> Key {
     Builder::new(tag::USER).u32(app.0).tail(name)
 }
 
-/// ordinal → the former serial numbers of the password users that one command changed or removed.
+/// ordinal → the former `UserRow::serial` values of the password users that one command changed or removed.
 pub(crate) fn voided_users(ordinal: u64) -> Key {
     Builder::new(tag::VOIDED_USERS).u64(ordinal).done()
 }

@@ -22,7 +22,7 @@ fn of_terminal(no: TerminalNo, lot: u8, push: PushId) -> Key {
     Key::from(&bytes[..])
 }
 
-/// (terminal, push): a small push is pending for the terminal. If the terminal is in a wave, `push` is the wave's id.
+/// (terminal, lot, push): a small push is pending for the terminal. `push` is the id of the terminal's wave, if any.
 pub(crate) fn owed(urgent: bool, no: TerminalNo, push: PushId) -> Key {
     of_terminal(no, lot(urgent, false), push)
 }
@@ -32,8 +32,8 @@ pub(crate) fn owed_by(urgent: bool, no: TerminalNo) -> Key {
     Builder(owed_all(no)).u8(lot(urgent, false)).done()
 }
 
-/// (terminal, push): a broad push is pending for the terminal, unless `stale_owed` lists the terminal. Used instead of
-/// the block's row once few terminals of the block are pending. If the terminal is in a wave, `push` is the wave's id.
+/// (terminal, lot, push): a broad push is pending for the terminal, unless `stale_owed` lists the terminal. Replaces
+/// the block's row once few terminals of the block are pending. `push` is the id of the terminal's wave, if any.
 pub(crate) fn owed_broad(urgent: bool, no: TerminalNo, push: PushId) -> Key {
     of_terminal(no, lot(urgent, true), push)
 }
@@ -48,7 +48,7 @@ pub(crate) fn owed_count(no: TerminalNo) -> Key {
     Builder::new(tag::OWED_COUNT).u32(no.0).done()
 }
 
-/// (block, push): a broad push without a plan is pending for many terminals of the block.
+/// (block, lot, push): a broad push without a plan is pending for many terminals of the block.
 pub(crate) fn block_pending(urgent: bool, block: u16, push: PushId) -> Key {
     Builder(block_pendings(urgent, block)).u64(push.0).done()
 }
@@ -58,7 +58,7 @@ pub(crate) fn block_pendings(urgent: bool, block: u16) -> Key {
     Builder(block_owed_all(block)).u8(lot(urgent, false)).done()
 }
 
-/// (block, push): a broad push with a plan is pending for many terminals of the block, whether released or
+/// (block, lot, push): a broad push with a plan is pending for many terminals of the block, whether released or
 /// not. Such a push is delivered in the order of its waves' ids, not of its own id. So these rows are kept
 /// apart from the [`block_pending`] rows, whose key order is their delivery order.
 pub(crate) fn block_planned(urgent: bool, block: u16, push: PushId) -> Key {
@@ -70,7 +70,7 @@ pub(crate) fn block_planneds(urgent: bool, block: u16) -> Key {
     Builder(block_owed_all(block)).u8(lot(urgent, true)).done()
 }
 
-/// The prefix of all owed rows of a block. It is padded to the length of [`owed_all`], which Bloom filters cover.
+/// The prefix of all owed rows of a block. Like [`owed_all`], it has five bytes, the length that Bloom filters cover.
 pub(crate) fn block_owed_all(block: u16) -> Key {
     Builder::new(tag::BLOCK_OWED).u16(block).u16(0).done()
 }

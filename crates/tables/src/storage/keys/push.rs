@@ -30,8 +30,8 @@ pub(crate) fn expiries() -> Key {
     Builder::new(tag::EXPIRY).done()
 }
 
-/// (time, push): the push is settled, and its retention counts from that time. As for [`expiry`], a bundle has one such
-/// key, with its last id and the earliest time of its pushes.
+/// (time, push): the push is settled, and its retention counts from that time. A bundle has one such key, with its last
+/// id and the earliest time of its pushes. An unfinished fallback delays the purge by moving the key later.
 pub(crate) fn retention(sender: Sender, settled_at_ms: u64, push: PushId) -> Key {
     Builder(retentions(sender)).u64(settled_at_ms).u64(push.0).done()
 }
@@ -133,12 +133,12 @@ pub(crate) fn releases_due() -> Key {
     Builder::new(tag::RELEASE_DUE).done()
 }
 
-/// wave → its push, and its slice of the audience.
+/// wave → its push, and the part of the audience that it covers.
 pub(crate) fn wave(wave: PushId) -> Key {
     Builder::new(tag::WAVE).u64(wave.0).done()
 }
 
-/// wave → when it was released. Absent below level 9, and if it was released at once.
+/// wave → when it was released. Absent below level 9, and if the wave was released when its push was accepted.
 pub(crate) fn wave_time(wave: PushId) -> Key {
     Builder::new(tag::WAVE_TIME).u64(wave.0).done()
 }
@@ -220,8 +220,8 @@ pub(crate) fn lost_in_block(block: u16) -> Key {
     Builder(written_upto()).u16(block).done()
 }
 
-/// (block, push) → the terminals and shares that have lost a connection, to which an edge may have written any push up
-/// to this id.
+/// (block, push) → the terminals and shares that have lost a connection. An edge may have written any push up to
+/// this id to them.
 pub(crate) fn lost_connections(block: u16, upto: PushId) -> Key {
     Builder(lost_in_block(block)).u64(upto.0).done()
 }
