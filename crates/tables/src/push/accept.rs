@@ -231,9 +231,9 @@ pub(crate) fn insert(
     })
 }
 
-/// Starts a new push's fallback deadline, and ends the fallbacks of older pushes with its collapse key. A push with
-/// waves does both as each wave is released. For such a push, this function only starts the deadline of the terminals
-/// that are over their quota, which are in no wave.
+/// Starts a new push's fallback deadline. Unless `is_online_only`, also ends the fallbacks of older pushes with its
+/// collapse key. For a push with waves, both happen as each wave is released, so this function only starts the deadline
+/// of the terminals that are over their quota, which are in no wave.
 fn update_fallbacks(
     txn: &mut Txn<'_>,
     sets: &PushSets,
@@ -249,7 +249,7 @@ fn update_fallbacks(
     deadlines::start(txn, sets, Slice::All)
 }
 
-/// Returns whether a push is simple enough to be stored in a bundle.
+/// Returns whether the cluster's level and a push's row allow storing the push in a bundle.
 fn is_plain(txn: &Txn<'_>, row: &PushRow) -> bool {
     let PushOptions { urgent: _, collapse_key, release } = &row.options;
     txn.has(Feature::Bundles)

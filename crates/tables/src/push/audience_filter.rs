@@ -138,7 +138,7 @@ pub(super) fn drop_opted_out(
 }
 
 /// Deletes a push's audience filter, the record of when its late audience was stored, and the set of
-/// terminals that the audience names by alias.
+/// terminals that the audience selects by alias or through `users`.
 pub(crate) fn forget(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
     let filter = sets.row.release.map(|_| [keys::audience_filter(sets.id), keys::frozen_at(sets.id)]);
     for key in filter.into_iter().flatten().chain([keys::personal(sets.id)]) {

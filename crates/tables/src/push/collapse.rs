@@ -99,9 +99,8 @@ pub(crate) fn replace(
             if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
                 let mut terminals = newer.replaces(txn, &old)?;
                 // Terminals with quiet hours keep the older, urgent push, because quiet hours may delay the newer one.
-                // The leader does not exclude these terminals from the command, because their quiet hours may be
-                // removed before it is applied. The push is then replaced for them too, and `in_flight` must cover
-                // them.
+                // This is decided here and not by the leader, because quiet hours may be removed before the command is
+                // applied. So `in_flight` must cover these terminals too.
                 if quiet_hours_may_delay_newer(txn, &old, new.row.options.urgent) {
                     terminals -= quiet::with_hours(txn, old.row.app, &terminals)?;
                 }
@@ -117,7 +116,7 @@ pub(crate) fn replace(
     Ok(Applied::Done)
 }
 
-/// Returns whether quiet hours could delay a newer push but not `older`, because only `older` is urgent.
+/// From level 9, returns whether quiet hours could delay a newer push but not `older`, because only `older` is urgent.
 pub(super) fn quiet_hours_may_delay_newer(txn: &Txn<'_>, older: &PushSets, is_newer_urgent: bool) -> bool {
     txn.has(Feature::CollapseByRelease)
         && txn.agreed.has_quiet_hours
@@ -142,8 +141,8 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
     let receivers = &newer.receivers;
     let mut found = BTreeSet::new();
     let (mut looked_at, mut last) = (0, None);
-    // An older broad push counts as this many rows against `limit`, because replacing it changes its sets in every
-    // block, and the owed rows of up to one terminal in 64.
+    // An older broad push counts as this many rows against `limit`, because replacing it changes its sets and up to
+    // 1,024 owed rows in each block.
     let rows_per_broad = 1 + receivers.len() as usize / 256;
     // A small push scans the index rows of its own terminals and those of broad pushes. A broad push scans
     // every row with the collapse key.
@@ -213,8 +212,7 @@ impl<'a> Newer<'a> {
         Ok(Self { push, receivers: receivers(tables, push)?, follows_release, first, last })
     }
 
-    /// Returns `false` if the ids alone show that this push cannot replace `other`. That is so if `other` is
-    /// this push, or was accepted after this push's last release.
+    /// Returns `false` if the ids alone show that this push cannot replace `other`.
     fn may_replace(&self, other: PushId) -> bool {
         other < self.last && other != self.push.id
     }
@@ -245,11 +243,10 @@ impl<'a> Newer<'a> {
     }
 }
 
-/// Returns the terminals for which `push` replaces older pushes: those to which it is released, and that have it or may
-/// still get it.
+/// Returns the terminals for which `push` replaces older pushes: those to which it is released, and that have it, may
+/// still get it, or belong to a user who got it on another device.
 fn receivers(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     let mut receivers = RoaringBitmap::new();
-    // A user who got the newer push on another device has no use for the older one.
     for state in [State::Pending, State::Delivered, State::Sent, State::Dropped(DropReason::OtherDevice)] {
         receivers |= push.all_in_state(tables, state)?;
     }

@@ -51,7 +51,8 @@ pub(super) fn start(txn: &mut Txn<'_>, push: &PushSets, slice: Slice) -> Result<
     queue(txn, push, slice, None, false)
 }
 
-/// Starts the deadlines of terminals that get no wave, because their zone is skipped or its time to live has ended.
+/// Starts the deadlines of terminals that get no wave, because a push at a local time skips or has expired in their
+/// zone.
 pub(super) fn start_for_missed(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -84,8 +85,8 @@ pub(crate) fn start_for_names(
     queue(txn, push, slice, Some(numbers), false)
 }
 
-/// Keeps a push that expires while it is held from handing over the users whom it names by alias, by setting their
-/// stored count to 0. Must be called for every expiring push, before it is withdrawn.
+/// If the push is held, sets the stored count of the users that it names by alias to 0, so that the fallback does not
+/// hand them over. Must be called for every expiring push, before it is withdrawn.
 pub(super) fn stop_names_if_held(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::fallback_per_user(push.id);
     if push.is_held() && txn.agreed.has_rules && txn.get(&key)?.is_some() {
@@ -177,7 +178,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
     }
 }
 
-/// Holds a push's fallback, if it has one, until an operator decides on it.
+/// From level 9, holds a push's fallback, if it has one, until an operator decides on it.
 pub(crate) fn hold(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     let key = keys::held_fallback(push.row.app, push.id);
     if txn.has(Feature::FallbackControl) && row(txn, push.id)?.is_some() && txn.get(&key)?.is_none() {

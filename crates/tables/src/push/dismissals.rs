@@ -1,4 +1,4 @@
-//! Queues the notices that tell some of a push's terminals to stop showing it. Edges read them as
+//! Queues the notices that tell some of a push's terminals to stop showing it. The leader sends them to edges as
 //! [recalls](super::recalls).
 //!
 //! A notice serves only the terminals that stay connected, so it is kept briefly. Other terminals ask about the pushes
@@ -16,9 +16,8 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// How long a notice is kept. An edge that regains its link must still find the notices that it has missed. If the
-/// cluster keeps committing while an edge has no link, the edge closes its connections long before this time has
-/// passed. Apply depends on this.
+/// How long a notice is kept, so that an edge that regains its link still gets the notices that it has missed. An
+/// isolated edge disconnects its terminals long before this time has passed. Apply depends on this.
 const KEPT_MS: u64 = 3_600_000;
 
 /// Queues a notice for those of `terminals` to which the push has been released.

@@ -1,5 +1,5 @@
-//! Implements the push option `enough`: once one device of a user has acknowledged or opened a push, as the option
-//! specifies, the push is settled for the user's other devices.
+//! Implements the push option `enough`: once one device of a user has acknowledged, displayed or opened a push, as the
+//! option specifies, the push is settled for the user's other devices.
 //!
 //! This happens in the log entry that records the first device's receipt. So it needs no hint, and no later
 //! pull, wave or wake includes the other devices. The push is [taken back](super::take_back) from them, and
@@ -241,8 +241,8 @@ pub(crate) fn in_audience(
     Ok(found)
 }
 
-/// Returns those of `terminals` that need no fallback. `reached` filters a set down to the terminals whose own receipts
-/// make it unnecessary. If the push has the `enough` option, the receipts of their users' other devices count too.
+/// Returns those of `terminals` that need no fallback. `reached` returns the terminals of a set that have themselves
+/// been reached. If the push has the `enough` option, reaching another device of the same user counts too.
 pub(crate) fn reached_on_any_device(
     tables: &impl Read,
     push: &PushSets,

@@ -6,10 +6,10 @@
 //! | --- | --- | --- |
 //! | from 1 | is stored, and its publisher is acknowledged late | is stored |
 //! | from 4 | is refused | is stored |
-//! | from 5 | | is dropped |
+//! | from 5 | is refused | is dropped |
 //!
-//! The middle column does not apply to wills, now-or-never pushes, pushes with a late audience, or subscribers with
-//! only QoS 0. A back-end's call may be refused, but is not delayed.
+//! The last column also applies to wills, pushes only for online terminals, pushes with a late audience, and
+//! subscribers with only QoS 0. A back-end's call may be refused, but is not delayed.
 //!
 //! The range from 1 to 4 leaves room for the messages that publishers send before they notice the delay. The range from
 //! 4 to 5 leaves room for wills, which cannot be refused. The refusal is what guarantees that no acknowledged message

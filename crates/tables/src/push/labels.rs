@@ -98,7 +98,8 @@ pub(super) fn campaign(
     Ok(pushes)
 }
 
-/// Visits each push of a campaign except `own`, oldest first, with its terminals that match `who`.
+/// Visits each push of a campaign, oldest first, with its terminals that match `who`. Skips `own`, the push whose
+/// audience is being resolved.
 pub(crate) fn visit_audience(
     tables: &impl Read,
     app: AppId,

@@ -1,7 +1,7 @@
 //! Lists and searches an app's pushes, newest first.
 //!
-//! Only labels and scheduled pushes have indexes. Other searches scan the id ranges in which the app has pushes. Each
-//! call does a bounded amount of work, and returns where to continue.
+//! A search by label or for scheduled pushes uses an index. Other searches scan the id ranges in which the app has
+//! pushes, unless they list the ids. Each call does a bounded amount of work, and returns where to continue.
 
 use cluster_proto::{
     AppId, AppReceipt, Feature, Level, Message, PushId, State, TerminalNo,
@@ -251,7 +251,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         Ok(true)
     }
 
-    /// Returns the push if it matches the query. Checks the cheapest conditions first.
+    /// Returns the push if it matches the query.
     fn examine(&mut self, sets: PushSets) -> Result<Option<FoundPush>, StoreError> {
         // An empty audience settles a push at once, unless the audience is still to be resolved.
         let awaits_audience = sets.row.audience_len == 0 && sets.row.settled_at_ms.is_none();

@@ -17,7 +17,7 @@ use crate::{
 
 impl Tables {
     /// Returns a terminal's pending pushes, released or not. Unless `everything` is set, returns only those whose
-    /// audience names the terminal by an alias.
+    /// audience selects the terminal by alias or through `users`.
     pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
         // Read the young bundles before taking the snapshot. If a bundle stops being young in between, the snapshot has
         // its owed rows.

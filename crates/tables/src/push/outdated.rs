@@ -1,8 +1,8 @@
-//! Finds *outdated* pushes. A terminal still shows such a push because a newer one with the same collapse
-//! key, which would have replaced it, was [dismissed](super::enough) before it arrived.
+//! Finds *outdated* pushes. A push is outdated for a terminal if a newer push with the same collapse key was
+//! [dismissed](super::enough) there. The newer push may never have arrived, so the terminal may still show the older.
 //!
-//! The dismissal cannot name the older push, because a settled push is in no index by collapse key. So the
-//! newer push is indexed until it is purged. The index is read when the terminal asks about the pushes that it shows.
+//! The dismissal cannot name the older push, because [`super::collapse`] indexes only pending pushes. So this module
+//! indexes the newer push until its purge, and looks it up when the terminal asks about the pushes that it shows.
 
 use cluster_proto::{Feature, PushId, State, TerminalNo, rows::AudienceRow};
 use roaring::RoaringBitmap;

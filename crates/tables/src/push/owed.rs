@@ -2,14 +2,14 @@
 //!
 //! A small push has one owed row per pending terminal, unless it is in a young bundle. A broad push has such rows too
 //! where few terminals of a block are pending ([`super::broad`]), and otherwise one row for the block. So the cost of a
-//! read depends on what is owed, and not on how many pushes are active.
+//! read depends mostly on what is owed, and not on how many pushes are active.
 //!
 //! The per-terminal quota counts only small pushes. Counting broad ones would mean checking every broad push of the
-//! block at every accept, and the count would depend on whether other terminals of the block have received them.
+//! block whenever a push is accepted.
 //!
 //! # Limits
-//! After a restart, a terminal's first pull reads every broad push that is still owed to many terminals of
-//! its block, which takes several turns. Pushes that are released in waves are visited again for every page.
+//! After a restart, the first pull in a block reads every broad push that has a row for that block, which can take
+//! several turns. Of these pushes, those with a plan that are pending for the terminal are read again for every page.
 
 use cluster_proto::{
     LeaderMs, PushHead, PushId, TerminalNo, TerminalSet,
@@ -33,7 +33,7 @@ use crate::{
     },
 };
 
-/// The most pages that are read while the view's lock is held once. Apply waits for that lock.
+/// The most pages that are read without releasing the view's lock. Apply waits for that lock.
 const PAGES_AT_ONCE: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl OwedRow {
 
 impl Tables {
     /// Returns up to `limit` pushes with ids in `after+1..=upto` that are pending for a terminal and may still be
-    /// handed out at `now_ms`. They are in id order, regardless of priority.
+    /// delivered at `now_ms`. They are in id order, regardless of priority.
     pub fn owed(
         &self,
         no: TerminalNo,
@@ -168,7 +168,7 @@ fn who_is_owed(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreErro
     Ok(owed)
 }
 
-/// See `Tables::owed_page`. Returns `None` if the [`Search`] uses up its `run_budget`.
+/// See `Tables::owed_page`. Returns `None` if the terminal is cut off, or the [`Search`] uses up its `run_budget`.
 fn page<'a>(
     view: &'a View,
     no: TerminalNo,
@@ -329,8 +329,8 @@ impl<'a> Rows<'a> {
         let before = owed.len();
         let block = no.block();
         let end = keys::after(keys::block_pending(urgent, block, upto));
-        // For the first page, start at the key prefix, as `Search::count` does. The cache of runs is keyed by
-        // the start of each run, so both searches then share it.
+        // For the first page, start at the key prefix, as `Search::count` does. `Search` caches ranges of rows under
+        // their start keys, so both searches then use the same cache entries.
         let from = if first == PushId(1) {
             keys::block_pendings(urgent, block)
         } else {

@@ -1,6 +1,6 @@
 //! Counts the small pushes that each terminal is owed, for the limit of its backlog.
 //!
-//! Apply caches the counts. After a restart, it recounts a short backlog from its rows. From level 9, the
+//! Apply caches the counts. On a cache miss, it recounts a short backlog from its rows. From level 9, the
 //! count of a long backlog is stored, because one entry could otherwise have to recount thousands of full
 //! backlogs.
 

@@ -1,4 +1,4 @@
-//! Tests that reading a backlog does not have to skip the tombstones of the terminal's earlier backlogs.
+//! Tests that the tombstones skipped in reading a backlog do not grow with the number of earlier backlogs.
 
 use cluster_proto::{
     Audience, Outcome, PushId, PushKind, TerminalNo, TerminalSet,

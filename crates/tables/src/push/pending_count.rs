@@ -1,4 +1,4 @@
-//! Counts the pending pushes and deliveries of each app, for metrics.
+//! Counts the pending pushes and deliveries of each app, for metrics. Withdrawn pushes are not counted.
 //!
 //! No row holds these sums, so they are counted from snapshots, one page at a time, without blocking apply.
 

@@ -14,7 +14,7 @@
 //!
 //! - The rows of one receipt in one block are taken all or not at all, and a row that two receipts name is not taken.
 //! - A terminal whose row was taken is settled by the same command, and settling through the sets deletes that row too.
-//! - A missing row proves nothing. The block's sets are then read, and decide for the rest of the command.
+//! - A missing row proves nothing. The block's sets are then read, and used for the rest of the command.
 //!
 //! A push with a plan always uses its sets, because its rows are stored under the ids of its waves. A block with [stale
 //! rows](stale_rows) always uses its sets too.
@@ -163,8 +163,8 @@ impl Wanted {
         let &Receipt { push, outcome, ref terminals } = receipt;
         // Skip a receipt from a single terminal. It is usually for a small push, which has nothing to prefetch.
         let Some(state) = outcome.state().filter(|_| terminals.len() > 1) else { return Ok(None) };
-        // Do not reuse the row of a push with a plan: receipts for its other waves may change it first.
         let Some(StoredPush::Row(row)) = txn.find_push(push)? else { return Ok(None) };
+        // Do not reuse the row of a push with a plan: receipts for its waves may change it first.
         let row = Some(row).filter(|row| row.release.is_none());
         if let Some(PushRow { audience: AudienceRow::Broad(_), options, .. }) = &row {
             for (block, part) in by_block(&terminals.bitmap()) {

@@ -6,7 +6,7 @@
 //!
 //! First, the terminal cannot pull its backlog, so a new connection or an inbox gets nothing. Second, after
 //! a sign-out, other code calls [`sign_outs`] before it acts on one of the pushes for that terminal. This
-//! applies to settling or releasing the push, to waking the terminal, and to audiences such as `pending:P`.
+//! applies to settling the push as unsent, releasing it, waking the terminal, and audiences such as `pending:P`.
 //!
 //! A session's end or a terminal's deletion has no such precedence. If a push expires or is recalled before
 //! the deferred work reaches it, it settles as expired or cancelled. The exception is a push that the cut-off
