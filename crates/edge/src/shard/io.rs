@@ -10,7 +10,7 @@ use fabric_core::mqtt::{Packet, Reason, credit};
 use super::{OUT_PAUSE, READ_LEN, Shard, Transport, connection::Ready, out_buffer::Written};
 use crate::{clock::Now, codec};
 
-/// The maximum number of connections that are read before sockets are written.
+/// The maximum number of connections that `serve_ready` serves in one batch.
 const SERVED_TOGETHER_MAX: usize = 64;
 /// The maximum number of consecutive reads from one socket, so that other connections get their turn.
 const READS_MAX: usize = 4;
@@ -30,7 +30,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads and writes the connections in `slots` as far as their sockets are ready, all in one batch.
+    /// Gives each connection in `slots` one turn to read or write, all in one batch.
     pub(super) fn serve(&mut self, now: Now, slots: &[u32]) {
         self.begin(now);
         for slot in slots {
@@ -116,7 +116,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Decodes and handles as many packets as possible, and keeps the remaining bytes in `unread`.
+    /// Decodes and handles as many packets as possible. Keeps the rest in `unread`, unless the connection is closing.
     fn handle_bytes(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) {
         while self.decode_one(slot, serial, buffer) {}
         let Some(connection) = self.connection(slot, serial) else { return };
@@ -285,7 +285,7 @@ impl<T: Transport> Shard<T> {
                 self.write(slot);
             }
         }
-        // Connections that still have output continue in the next batch.
+        // Connections that got new output in the last round are written in a later batch.
         for slot in std::mem::take(&mut self.dirty) {
             if let Some(connection) = self.connections.get_mut(slot as usize) {
                 connection.dirty = false;

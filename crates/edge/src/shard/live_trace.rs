@@ -36,11 +36,11 @@ pub(super) struct HeldConnect {
     credential: String,
     /// The terminal that the client id, credential or certificate names.
     terminal: Option<TerminalId>,
-    /// The traced app whose name is the user name, or is `default` if there is no user name and no login step applies.
+    /// The traced app that the user name selects. If no login step applies, a missing user name counts as `default`.
     named_app: Option<AppId>,
 }
 
-/// Replaces the description of the credential in the `connect` event, if a login step has checked the password.
+/// Replaces the description of the credential in the `connect` event, if a login step has judged the client.
 const BY_STEP: &str = "checked by a login step";
 
 impl<T: Transport> Shard<T> {

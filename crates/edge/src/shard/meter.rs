@@ -23,7 +23,7 @@ pub(super) struct Meter {
     publishes: Option<TokenBucket>,
     bytes: Option<TokenBucket>,
     paused_until_ms: Option<EdgeMs>,
-    /// The large packet that is being read. Kept here, so that it costs an idle connection nothing.
+    /// The large packet that is being read. It is kept here to save memory: a `Meter` is allocated only when needed.
     pub(super) arriving: Option<Arriving>,
 }
 

@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes, BytesMut};
 const POOL_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A buffer that grew beyond this is freed rather than kept.
 const POOLED_CAPACITY_MAX: usize = 512 * 1024;
-/// A pooled buffer counts as at least this large, which bounds their number.
+/// A pooled buffer counts as at least this large, which bounds the number of buffers in the pool.
 const POOLED_COST_MIN: usize = 4 * 1024;
 
 /// The unwritten output of a connection. It holds no allocation while it is empty.
@@ -138,7 +138,7 @@ impl OutBuffer {
         Ok((Written::All, before))
     }
 
-    /// Discards the output, and returns the buffer to the pool.
+    /// Discards the output, and offers the buffer to the pool.
     pub(crate) fn free(&mut self, pool: &mut BufferPool) {
         if let Some(output) = self.0.take() {
             pool.put(output);

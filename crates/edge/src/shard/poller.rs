@@ -78,7 +78,7 @@ impl Poller {
         if let Err(error) =
             self.poll.poll(&mut self.events, Some(if blocks { timeout } else { Duration::ZERO }))
         {
-            // Any other error means an invalid descriptor or buffer.
+            // An error other than `Interrupted` means an invalid descriptor or buffer.
             assert_eq!(error.kind(), io::ErrorKind::Interrupted, "a shard cannot poll its sockets: {error}");
         }
         // A swap instead of a store, because it acquires the waker's write. That makes every message that was

@@ -34,8 +34,8 @@ pub(crate) enum ProxyError {
     V2(#[from] v2::ParseError),
 }
 
-/// Reads exactly the header, and returns the client's address. Returns `None` if the proxy does not know it, or opened
-/// the connection itself, as for a health check.
+/// Reads exactly the header, and returns the client's address. Returns `None` if the header has no IP address, or if
+/// the proxy opened the connection itself, as for a health check.
 pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, ProxyError> {
     let mut header = vec![0; SIGNATURE.len()];
     stream.read_exact(&mut header).await?;
