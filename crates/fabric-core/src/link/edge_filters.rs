@@ -1,5 +1,5 @@
 //! The leader's index of which edges have subscribers for a topic. The leader uses it to relay QoS 0 messages, and to
-//! send topic pushes to best-effort subscribers outside their audience.
+//! send a topic push to best-effort subscribers, which are not in the push's audience.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque, btree_set},
@@ -25,8 +25,7 @@ pub struct EdgeFilters {
     counts: PerUse<usize>,
     /// The filters that each edge has reported. An edge without filters has no entry.
     reports: BTreeMap<NodeId, Report>,
-    /// The edge of each report in `reports`. Lookups ignore filters with any other report number, which wait for the
-    /// sweep.
+    /// The edge of each report in `reports`. A report that is missing here was forgotten, and `matching` ignores it.
     edges: BTreeMap<ReportNo, NodeId>,
     last_report: ReportNo,
     forgotten: VecDeque<(ReportNo, AppId, btree_set::IntoIter<Filter>)>,
@@ -101,8 +100,8 @@ impl<T> IndexMut<FilterUse> for PerUse<T> {
 
 impl EdgeFilters {
     pub fn update(&mut self, edge: NodeId, delta: FilterDelta) {
-        // Free one old filter for each new one. Otherwise an edge that resumes again and again could add
-        // filters faster than the sweep frees them.
+        // Free one forgotten filter for each new one. Each new link replaces all of an edge's filters, so an edge that
+        // keeps reconnecting could otherwise add filters faster than the periodic sweep frees them.
         self.sweep(delta.added.len());
         for (app, filter, used_for) in delta.removed {
             self.remove(edge, app, &filter, used_for);

@@ -26,8 +26,7 @@ pub enum EdgeOutput {
     Welcomed(Welcome),
     /// The link is live. Deliveries may proceed, and terminals that are catching up must pull.
     Live,
-    /// The link is lost. Drop its frames that are still queued; pushes that remain owed are sent again on the next
-    /// link.
+    /// The link is lost. The edge must write no pushes until the next `Live`.
     Lost,
     /// The incarnation has ended. Close every terminal's connection, then call `start_incarnation`.
     StartIncarnation {

@@ -5,9 +5,9 @@
 /// ```text
 ///               delay over          connected           Welcome            Resumed
 ///   Searching ─────────────► Dialing ─────────► Greeting ───────► Resuming ───────► Live ──► Draining
-///       ▲                       │                  │ Redirect        │                │ (Draining sent)
-///       └───────────────────────┴──────────────────┴─────────────────┴────────────────┘
-///            link lost, timeout, lease expired; Refused: with a longer delay
+///       ▲                       │                  │                 │                │         │
+///       └───────────────────────┴──────────────────┴─────────────────┴────────────────┴─────────┘
+///            link lost, timeout, lease expired, Redirect; Refused: with a longer delay
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeState {

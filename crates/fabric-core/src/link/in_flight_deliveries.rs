@@ -45,7 +45,7 @@ impl InFlightDeliveries {
         });
     }
 
-    /// Removes `push`, once it is owed to no terminal.
+    /// Removes `push`. Call this only when the push is owed to no terminal.
     pub fn forget(&mut self, push: PushId) {
         self.deliveries -= self.pushes.remove_if(push, |_| true).map_or(0, |handed| handed.len());
     }

@@ -14,15 +14,14 @@ use super::{lane::Lane, push_map::PushMap};
 /// The most batches that are sent and not committed. Further receipts collect in the open batch. With two, a
 /// hurried batch ([`Outbox::hurry`]) need not wait for the commit of the previous one.
 const IN_FLIGHT_MAX: u64 = 2;
-/// After a batch that was not full, receipts are collected for this many times the duration of the last
-/// commit. An idle leader thus gets receipts at once, and a busy one gets fewer, larger batches. This helps
-/// because much of a batch's cost does not depend on its size (measured: a push reached 100,000 terminals in
-/// 4 s instead of 6).
+/// After a batch that was not full, receipts are collected for this many times the duration of the last commit, within
+/// the limits below. A busy leader thus gets fewer, larger batches. This helps because much of a batch's cost does not
+/// depend on its size (measured: a push reached 100,000 terminals in 4 s instead of 6).
 const GATHER: u64 = 10;
 /// The upper limit on the collection time that `GATHER` gives.
 const GATHER_MS_MAX: u64 = 250;
-/// The lower limit on the collection time, unless `GATHER` times the last batch's round trip is less. That round trip
-/// does not always show how long the commit took, because the leader may delay a small batch (`Receipts::may_wait`).
+/// The lower limit on the collection time. If `GATHER` times the last measured round trip of a batch is less, that
+/// product is the collection time instead.
 const GATHER_MS_LIGHT: u64 = 30;
 /// A batch with this many receipts of shares is due at once. Until the commit, their pushes count against
 /// the limits on the shares' backlogs.

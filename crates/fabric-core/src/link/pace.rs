@@ -2,7 +2,7 @@
 //!
 //! A terminal is *between edges* from its disconnect until another edge binds it. While moved terminals keep arriving,
 //! the number between edges is limited to what the other edges bound in the last second, or to `FIRST` if that is more.
-//! So a terminal waits about a second even if those edges are slow, and the pace grows while they keep up.
+//! So a terminal waits about a second unless those edges are very slow, and the pace grows while they keep up.
 //!
 //! Most terminals pause before they reconnect, which must not be mistaken for slow edges. The pause is
 //! measured on the first terminals that leave, and is added to the one second.
@@ -15,8 +15,8 @@ use cluster_proto::drain::AT_ONCE;
 const WAIT_MS: u64 = 1_000;
 /// The number of terminals that may be disconnected at the start. This many may always be between edges.
 pub const FIRST: u64 = 100;
-/// The number of arrivals, within `WAIT_MS` plus the reconnect pause, from which the edges count as busy with moved
-/// terminals. Fewer arrivals are taken for ordinary reconnects.
+/// The edges count as busy with moved terminals if at least this many arrived within `WAIT_MS` plus the reconnect
+/// pause. Fewer arrivals are taken for ordinary reconnects.
 const BUSY_FROM: u64 = 20;
 /// The longest reconnect pause that is measured. A longer one counts as 0.
 const PAUSE_MS_MAX: u64 = 10_000;
@@ -30,7 +30,7 @@ pub struct Pace {
     away: Counts,
     arrived: Counts,
     pause: Pause,
-    /// Whether overdue terminals were dropped from `away`. Then `AT_ONCE` may be away while the edges are not busy.
+    /// Whether overdue terminals were ever dropped from `away`.
     has_given_up: bool,
 }
 
@@ -39,8 +39,8 @@ pub struct Pace {
 enum Pause {
     #[default]
     Unknown,
-    /// The measurement began with the first group of terminals that was disconnected. It ends when half as many
-    /// terminals have arrived. `awaited` is the number still missing.
+    /// The measurement began when the first group of terminals was disconnected. It ends when half as many terminals
+    /// have arrived, or after `PAUSE_MS_MAX`. `awaited` is the number still missing.
     Measuring {
         since_ms: u64,
         awaited: u64,

@@ -53,7 +53,7 @@ struct Page {
     used: BTreeMap<AppId, u64>,
 }
 
-/// The bindings of one edge that are not void.
+/// An edge's current generation, and the counts of its bindings that have not ended.
 #[derive(Debug)]
 struct AtEdge {
     /// New bindings belong to this generation.

@@ -60,7 +60,7 @@ impl<T> PushMap<T> {
         &mut page.values[at]
     }
 
-    /// Calls `is_done`, which may change the value of `push`. If it returns `true`, removes and returns the value.
+    /// Passes the value stored for `push` to `is_done`. Removes and returns the value if `is_done` returns `true`.
     pub fn remove_if(&mut self, push: PushId, is_done: impl FnOnce(&mut T) -> bool) -> Option<T> {
         let Entry::Occupied(mut entry) = self.pages.entry(push.0 / PAGE_LEN) else { return None };
         let page = entry.get_mut();

@@ -15,7 +15,7 @@ pub struct Bounds {
     pub total: usize,
     /// The number of records that each app may have waiting, regardless of `total`.
     pub reserve: usize,
-    /// The number of terminals that one app may add between two calls of [`RecordBuffer::renew`].
+    /// The number of records that one app may add between two calls of [`RecordBuffer::renew`], not counting merges.
     pub rate: usize,
 }
 
