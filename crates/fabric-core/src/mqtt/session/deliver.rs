@@ -99,11 +99,11 @@ impl<M: MessageHandle> Session<M> {
 
     /// Withdraws a push of the terminal or of a share, at the leader's request.
     ///
-    /// If the push was not written, the receipt `NotWritten` is emitted at once, even if the push never
-    /// arrived or has expired. A resumed push that has not been resent is reported as `Sent` at once. If this
-    /// connection has written the push, the receipt follows the terminal's acknowledgement. The leader repeats
-    /// its request until it has a receipt. If the push is still unacknowledged [`WITHDRAWN_ACK_WAIT_S`] seconds after
-    /// the first request, the next request reports it as `Sent`.
+    /// If the push is not written yet, or the session does not have it, the receipt `NotWritten` is emitted at once. A
+    /// resumed push that has not been resent, or a push with only some of its copies written, is reported as `Sent` at
+    /// once. Otherwise the receipt follows the terminal's acknowledgement. The leader repeats its request until it has
+    /// a receipt. If the push is still unacknowledged [`WITHDRAWN_ACK_WAIT_S`] seconds after the first request, the
+    /// next request reports it as `Sent`.
     pub fn withdraw(
         &mut self,
         at: Moment,
@@ -132,8 +132,8 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Gives a share's push back to the leader, unless this connection or an earlier one may have written it. A written
-    /// delivery continues until it is acknowledged ([MQTT-3.10.4-3]).
+    /// Gives a share's push back to the leader, unless it has an unfinished exchange whose PUBLISH may have been
+    /// written. Such an exchange continues ([MQTT-3.10.4-3]).
     pub fn reclaim(
         &mut self,
         at: Moment,
@@ -161,8 +161,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Records that the edge has discarded pushes for the terminal, because their link is ending. The session
-    /// pulls them after [`Self::link_ready`]. A message without status that may have to follow a discarded
+    /// Records that the edge has discarded pushes for the terminal, because the edge's link or lease has ended. The
+    /// session pulls them after [`Self::link_ready`]. A message without status that may have to follow a discarded
     /// push waits for that pull.
     pub fn miss_pushes(&mut self) {
         if let Some((_, live)) = self.live_mut() {
@@ -273,9 +273,9 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        // A session that sends copies queues messages that other sessions write at once, so it puts them ahead of later
-        // pushes. A message that waits for a retained message stays behind those pushes, because the retained message
-        // must precede it but cannot overtake a push that has a packet id.
+        // Copies are written only from the queue, so a message may be queued just to be split. It then goes ahead of
+        // later pushes, as if it were written at once. A message that waits for a retained message stays behind them,
+        // because the retained message must precede it but cannot overtake a push that has a packet id.
         if cx.sends_copies()
             && matching != Matching::BestEffort
             && !is_early

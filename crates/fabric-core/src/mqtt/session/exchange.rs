@@ -26,7 +26,7 @@ impl<M: MessageHandle> Session<M> {
         self.end_if_err(result, out);
     }
 
-    /// Handles the response to [`Action::Step`] or [`Action::AwaitReceipts`], which a quorum has now fsynced.
+    /// Handles the response to [`Action::Step`] or [`Action::AwaitReceipts`]: the step or the receipts are committed.
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let abandoning = &mut live.deliveries.window.abandoning;

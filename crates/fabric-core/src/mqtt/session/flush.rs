@@ -140,9 +140,9 @@ impl<M: MessageHandle> Live<M> {
     /// commits overlap. Leaves room in the window for the QoS 1 deliveries in front of them.
     ///
     /// If the edge is lost, the next connection resumes recorded exchanges before anything else. To keep the order
-    /// (I12), no exchange is begun behind a push that gets no packet id (QoS 0, expired or too large): until that push
-    /// is settled, the next connection could still receive it. Nor is a push's exchange begun behind a retained message
-    /// with QoS 0 or 1, which the next connection would fetch only after resuming the exchange.
+    /// (I12), no exchange is begun behind a push that gets no packet id (QoS 0, expired, or QoS 2 and too large): until
+    /// that push is settled, the next connection could still receive it. Nor is a push's exchange begun behind a
+    /// retained message with QoS 0 or 1, which the next connection would fetch only after resuming the exchange.
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deliveries.unbegun && self.is_persistent() {

@@ -275,14 +275,13 @@ impl<M: MessageHandle> Session<M> {
         self.live()?.receive_maximum
     }
 
-    /// Returns the terminal's last ordinary push that was queued or written, or 0 if there was none since CONNACK or
-    /// the last rewind.
+    /// Returns the ordinary push after which the next pull starts. It begins at 0, and a rewind resets it.
     pub fn after(&self) -> PushId {
         self.live().map_or(PushId(0), |live| live.deliveries.after.ordinary)
     }
 
-    /// Returns whether the terminal needs no pull after the edge's resume: it was live when the link was lost, and the
-    /// edge has discarded none of its pushes.
+    /// Returns whether the terminal was live when the link was lost, and the edge has discarded none of its pushes.
+    /// Such a terminal is live again after the edge's resume.
     pub fn is_paused(&self) -> bool {
         self.live().is_some_and(|live| live.deliveries.feed == Feed::Paused)
     }

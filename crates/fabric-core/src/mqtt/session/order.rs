@@ -24,7 +24,7 @@ use crate::mqtt::{
     reason::CloseCause,
 };
 
-/// The most pairs of filter and topic that are compared for one packet. Further filters are assumed to match.
+/// Once more pairs of filter and topic than this are compared for one packet, its other filters are assumed to match.
 const COMPARED_MAX: usize = 64 * 1024;
 
 impl<M: MessageHandle> Session<M> {
@@ -147,9 +147,9 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Returns the queue indices of the pushes whose QoS new subscriptions may change. Call it before those
-    /// subscriptions are added. `committed` is the last push before their commit. A push up to `committed`
-    /// keeps its QoS if an existing replicated subscription matches it.
+    /// Returns the queue indices of the pushes that may get a different QoS from new subscriptions. Call it before
+    /// those subscriptions are added. `committed` is the last push before their commit. A push up to `committed` keeps
+    /// its QoS if an existing replicated subscription matches it.
     pub(super) fn places_to_decide(&self, committed: PushId) -> Vec<usize> {
         let is_of_older = |waiting: &Waiting<M>| {
             let message = waiting.queued.message.as_ref().map(M::message);
@@ -170,8 +170,8 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// Returns whether a message may be for a subscription whose SUBSCRIBE still waits for the leader. It is then written
-/// after the response, with that subscription's options ([MQTT-3.3.4-3], [MQTT-3.3.1-13]).
+/// Returns whether `waiting` is an early message or a push without a packet id, and may match a pending SUBSCRIBE. It
+/// is then written after the leader's response, with the new subscription's options ([MQTT-3.3.4-3], [MQTT-3.3.1-13]).
 pub(super) fn awaits_suback<M: MessageHandle>(waiting: &Waiting<M>, pending: &VecDeque<Pending>) -> bool {
     let is_asked_for = |message: &Message| {
         message.kind == PushKind::Topic && pending.iter().any(|pending| pending.matches(&message.topic))

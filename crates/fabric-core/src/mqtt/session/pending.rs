@@ -84,7 +84,7 @@ impl Pending {
     }
 
     /// Returns whether this packet may add a subscription that matches `topic`. A packet with many filters is
-    /// assumed to match without a search. A false match only delays a push by one commit.
+    /// assumed to match without a search. A false match only delays a delivery by one commit.
     pub(super) fn matches(&self, topic: &str) -> bool {
         self.adding().is_some_and(|Adding { held, .. }| {
             held.len() > SEARCHED_MAX || held.iter().any(|(_, held)| held.matches(topic))
