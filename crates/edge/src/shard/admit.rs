@@ -107,7 +107,7 @@ impl<T: Transport> Shard<T> {
     ) {
         let has_policy = self.shared.logins.has_policy();
         // A terminal whose TLS handshake used outdated rules is refused, and reconnects under the current ones.
-        // `has_policy` is read first, because once it is true, this check is certain to see the cluster's TLS rules.
+        // The TLS rules take effect before the login policy, so this check sees them if `has_policy` above is true.
         if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
             return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
         }
@@ -276,7 +276,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Recomputes the permissions of the connections in `pending_acl`, as far as the login worker has room.
+    /// Recomputes permissions for `pending_acl`, until `ACL_LOOKUPS_MAX` jobs run or the login worker is busy.
     pub(super) fn apply_pending_acls(&mut self) {
         while self.pending_acl.under_way < ACL_LOOKUPS_MAX
             && let Some(slot) = self.pending_acl.slots.pop_first()

@@ -22,8 +22,8 @@ pub(crate) struct Connection<T> {
     /// Bytes received but not decoded: an incomplete packet, or packets that have to wait. Never an empty buffer.
     pub(super) unread: Option<Box<BytesMut>>,
     pub(super) out: OutBuffer,
-    /// The state of the rate limits. Allocated at the first large packet, or at the first PUBLISH while a
-    /// limit is set.
+    /// The state of the rate limits, and of a large packet that is being read. Allocated at the first large packet, or
+    /// at the first PUBLISH while a rate limit is set.
     pub(super) meter: Option<Box<Meter>>,
     /// Whether the connection is included in `Stats::connected`.
     pub(super) counted: bool,
@@ -65,8 +65,8 @@ pub(super) enum Ready {
 
 impl<T: Transport> Connection<T> {
     /// Returns whether `read_ready` should read the socket. It does not while decoding is paused, so that TCP flow
-    /// control slows the terminal down. Two kinds of connection are read only to detect their end: a closing one, and
-    /// one with `outlived_link` that still waits for its CONNACK.
+    /// control slows the terminal down. Two kinds of connection are still read, to detect their end: a closing one, and
+    /// one with `outlived_link` that waits for its CONNACK and has no `unread` bytes.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()

@@ -7,7 +7,7 @@ use fabric_core::{mqtt::Matching, subscriptions::FilterTree};
 
 use crate::{interest::Interest, messages::ToHub};
 
-/// Subscriptions by filter. Notifies the hub and the other shards when a filter becomes used or unused.
+/// Subscriptions by filter. Notifies the hub and updates `interest` when a filter becomes used or unused.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     apps: HashMap<AppId, FilterTree<Subscribers>>,
@@ -33,7 +33,7 @@ impl Index {
         Self { interest, ..Self::default() }
     }
 
-    /// Adds a subscription. Appends `FilterAdded` to `news` if it is its filter's first, or first best-effort one.
+    /// Adds a subscription. Appends `FilterAdded` to `news` for each `FilterUse` that the filter gains.
     pub(crate) fn add(
         &mut self,
         app: AppId,
@@ -59,7 +59,7 @@ impl Index {
         }
     }
 
-    /// Removes a subscription. Appends `FilterRemoved` to `news` if it was its filter's last, or last best-effort one.
+    /// Removes a subscription. Appends `FilterRemoved` to `news` for each `FilterUse` that the filter loses.
     pub(crate) fn remove(
         &mut self,
         app: AppId,

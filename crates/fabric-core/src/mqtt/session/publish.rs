@@ -284,8 +284,8 @@ fn check_topic(topic: &str) -> Result<(), Reason> {
 }
 
 /// Like [`refusal`], but also emits [`Action::PublishDenied`] for a denied topic. If the app is set to drop
-/// denied messages, the result is success, as in mosquitto. The exception is an MQTT 5 PUBLISH with QoS 1 or
-/// 2, whose acknowledgement can report the refusal without closing the connection.
+/// denied messages, a denial is returned as success, as in mosquitto. The exception is an MQTT 5 PUBLISH with QoS 1
+/// or 2, whose acknowledgement can report the denial without closing the connection.
 #[inline]
 fn reported_refusal<M>(cx: &Context, publish: &Publish, out: &mut Vec<Action<M>>) -> Option<Reason> {
     refusal(cx, publish).map(|reason| report_denial(cx, publish, reason, out))

@@ -50,7 +50,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Asks the leader which of the pushes in a `$carillon/shown` PUBLISH are recalled. Returns the reason code instead
-    /// if the leader need not be asked.
+    /// if the payload is invalid or the client has no terminal number.
     #[cold]
     pub(super) fn check_shown(
         &self,

@@ -104,7 +104,7 @@ impl<M: MessageHandle> Live<M> {
         self.asks.get_or_insert_default().add(ask_for(held, upto));
     }
 
-    /// Reports the retained messages that a persistent session has yet to receive when its connection ends.
+    /// From level 8, reports the retained messages that a persistent session still lacks when its connection ends.
     pub(super) fn leave_retained(&self, out: &mut Vec<Action<M>>) {
         let is_writing = !self.deliveries.has_no_retained();
         let rest = self.asks.as_ref().map_or_else(Vec::new, |asks| {

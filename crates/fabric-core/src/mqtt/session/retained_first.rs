@@ -1,9 +1,9 @@
 //! Writes a new subscription's retained message before the live messages of its topic ([MQTT-4.6.0-5]).
 //!
-//! A *live message* is one that a subscription receives as it is published. It waits in its place in the
-//! queue until no matching subscription can get a retained message for its topic any more. Each page of
-//! retained messages that arrives meanwhile is moved ahead of it. Live messages thus keep their order, and
-//! stay within the queue's bounds.
+//! A *live message* is one that a subscription receives as it is published. It waits in its place in the queue until no
+//! matching subscription can get a retained message for its topic any more. Retained messages that arrive meanwhile are
+//! moved ahead of it, but never past a live message that has their topic and the RETAIN flag. Live messages thus keep
+//! their order, and stay within the queue's bounds.
 //!
 //! Live messages stop waiting when there is no leader to ask, or when the queue fills up, because a late
 //! retained message is better than a lost live one.
@@ -14,9 +14,9 @@ use super::Live;
 use crate::mqtt::{action::MessageHandle, deliveries::Waiting, held::Subscriptions, retained::Asks};
 
 impl<M: MessageHandle> Live<M> {
-    /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8,
-    /// where the leader reports which push each page follows. `is_supported` is unset until the first packet after
-    /// CONNECT. `has_resumed_retained` proves level 8 too, because lower levels do not record undelivered retained
+    /// Returns whether the cluster supports writing retained messages before live ones. That needs level 8, where the
+    /// leader reports which push each page follows. `is_supported` implies level 8, but is unset until the first packet
+    /// after CONNECT. `has_resumed_retained` implies it too, because lower levels do not record undelivered retained
     /// messages.
     pub(super) fn keeps_retained_first(&self) -> bool {
         self.sequence.is_supported || self.has_resumed_retained
@@ -43,14 +43,14 @@ impl<M: MessageHandle> Live<M> {
             .is_some_and(|asks| is_held(asks, &self.subscriptions, front, self.deliveries.retained_len()))
     }
 
-    /// Returns whether a page that has not arrived may bring a retained message for the topic of `message`.
+    /// Returns whether `message` must wait for a later page, which may bring a retained message for its topic.
     #[inline]
     pub(super) fn expects_retained(&self, message: &Message) -> bool {
         self.holding_asks().is_some_and(|asks| awaits_later_page(asks, &self.subscriptions, message))
     }
 
-    /// Moves the most recent page of retained messages ahead of the live messages that wait for it, unless that is
-    /// done already.
+    /// Moves the most recent page of retained messages ahead of the live messages that wait for it. Does nothing if
+    /// that is done already, or is not possible yet.
     #[inline]
     pub(super) fn place_retained(&mut self) {
         let Some(asks) = self.asks.as_deref_mut() else { return };

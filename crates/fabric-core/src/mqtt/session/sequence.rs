@@ -26,8 +26,8 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    /// Decides whether a QoS 0 message goes through the log, and records it if so. A message with the RETAIN flag takes
-    /// the log even if it follows no other, so that the log orders it relative to new subscriptions.
+    /// Decides whether a QoS 0 message goes through the log, and records it if so. The RETAIN flag is a reason to use
+    /// the log, because the log orders the message relative to new subscriptions.
     pub(super) fn takes_log(&mut self, retain: bool) -> bool {
         let takes_log = self.is_supported && (retain || self.is_in_log);
         if takes_log {
@@ -41,7 +41,7 @@ impl Sequence {
         (self.is_in_log, self.followers) = (true, 0);
     }
 
-    /// Notes that the last message in the log had QoS 0, and that its response has arrived.
+    /// Notes that the connection's last logged message had QoS 0, and that its response has arrived.
     pub(super) fn left_log(&mut self) {
         (self.is_in_log, self.followers) = (std::mem::take(&mut self.is_interrupted), 0);
     }

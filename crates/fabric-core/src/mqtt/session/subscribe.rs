@@ -108,8 +108,8 @@ impl<M: MessageHandle> Live<M> {
         Ok(())
     }
 
-    /// Closes the connection if too many requests are pending, which happens only if the caller ignores `may_read`, or
-    /// if the acknowledgement would exceed the Maximum Packet Size ([MQTT-3.1.2-24]).
+    /// Closes the connection if the acknowledgement would exceed the Maximum Packet Size ([MQTT-3.1.2-24]), or if too
+    /// many requests are pending. The latter happens only if the caller ignores `may_read`.
     fn check_request(&self, cx: &Context, filters: usize) -> Result<(), CloseCause> {
         if self.pending.len() >= REQUESTS_MAX {
             return Err(CloseCause::Peer(Reason::QUOTA_EXCEEDED));
@@ -312,8 +312,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Removes each subscription, and discards the will, if the current permissions forbid it. The credential or the
-    /// rules may have changed since it was accepted. MQTT has no packet to notify the terminal.
+    /// Removes the subscriptions that the current permissions forbid, and discards a forbidden will. The credential or
+    /// the rules may have changed since these were accepted. MQTT has no packet to notify the terminal.
     pub(super) fn remove_forbidden(&mut self, cx: &Context, out: &mut Vec<Action<M>>) {
         let Some(grant) = &cx.grant else { return };
         if cx.will_topic.as_ref().is_some_and(|topic| !grant.permissions.may_publish(topic)) {
@@ -356,8 +356,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Puts a subscription into effect, and schedules the retained messages that were stored up to the command
-    /// number `index`.
+    /// Puts a subscription into effect. If it gets retained messages, they are those stored up to the command number
+    /// `index`.
     fn hold(&mut self, held: ActiveSubscription, index: u64, out: &mut Vec<Action<M>>) {
         let existed = self.subscriptions.hold(held.clone(), out);
         self.want_retained(&held, existed, index);
