@@ -206,7 +206,7 @@ pub struct Grant {
     pub credential_issued_at: u64,
     /// The first four bytes of the public key that signed the credential; `None` if the grant is not from a credential.
     pub signed_by: Option<std::num::NonZeroU32>,
-    /// When the connection must be closed, for example because its credential expires.
+    /// The time at which the connection must be closed, for example because its credential expires.
     pub expires_at_ms: Option<EdgeMs>,
     pub permissions: Permissions,
     /// Set if a login step admitted the terminal. `terminal` may then differ from the client id.
@@ -327,7 +327,7 @@ pub struct Incoming {
     /// The packet id of a QoS 2 PUBLISH in a persistent session.
     pub exchange: Option<u16>,
     /// The packet id of the terminal's previous QoS 2 message, if that still waits for its PUBREC. If the
-    /// leader refuses that message, it must refuse this one too. Set only with `exchange`, and before MQTT 5.
+    /// leader refuses that message, it must refuse this one too. Set only with `exchange`, and only before MQTT 5.
     pub previous: Option<u16>,
     /// Whether the leader must refuse the connection's later messages if it refuses this one. Set for QoS 1 and 2
     /// before MQTT 5, where a refusal closes the connection and the terminal resends all its unacknowledged messages.

@@ -51,7 +51,7 @@ pub(super) enum Feed {
     /// The session neither queues nor pulls pushes. The terminal has no number yet, or the link was lost while the
     /// terminal was not live, or the edge has discarded its pushes because the link is ending.
     Off,
-    /// The terminal may be owed more than is queued. A pull follows when the queue has room.
+    /// The terminal may be owed more than is queued. A pull follows once the queue is short enough.
     Behind,
     Pulling,
     /// Pushes are queued as they are dispatched.
@@ -172,13 +172,12 @@ pub(super) struct Deliveries<M> {
     pushes: u16,
     /// The number of queued pushes for shares, without resumed ones. It is at most [`SHARED_WINDOW_MAX`].
     shared: u16,
-    /// The number of queued `Origin::Retained` messages, bounded by the size of a page. Retained messages with another
-    /// origin are not counted.
+    /// The number of `Origin::Retained` messages in `queue` and `following`, bounded by the size of a page.
     retained: u16,
     /// The retained messages and messages without status that must follow a push which has not been pulled
     /// yet, sorted by that push. Boxed, because few sessions have any.
     following: Option<Box<Following<M>>>,
-    /// The bytes of [`Origin::Untracked`] messages in `queue` and `following`.
+    /// The bytes of [`Origin::Untracked`] messages in `queue` and `following`, as rounded and capped by `blocks_of`.
     untracked_len: u32,
     /// A lower bound on the `Order::after` of the waiting messages without status.
     untracked_after: PushId,
@@ -238,8 +237,8 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Queues a dispatched push if the terminal is live for its priority. A live terminal has seen every push up to
-    /// `after`, so an older push is a duplicate.
+    /// Queues a dispatched push if the terminal is live for its priority, and the push is new and fits. A live terminal
+    /// has seen every push up to `after`, so an older push is a duplicate.
     pub(super) fn push_live(&mut self, waiting: Waiting<M>) {
         let head = waiting.queued.head;
         if !self.is_live_for(head) || self.has_passed(head) {
@@ -260,8 +259,8 @@ impl<M> Deliveries<M> {
         if head.is_urgent() { self.urgent_live } else { self.feed == Feed::Live }
     }
 
-    /// Returns whether a dispatched push may bypass the queue: it is ordinary and new, nothing has to be written before
-    /// it, and the window has room. If so, advances `after`, and the caller must write the push.
+    /// Returns whether a dispatched push may bypass the queue: it is ordinary and new, the terminal is live, nothing
+    /// has to be written first, and the window has room. If so, advances `after`, and the caller must write the push.
     #[inline]
     pub(super) fn bypass_queue(&mut self, head: PushHead<EdgeMs>) -> bool {
         let is_next = self.feed == Feed::Live
@@ -316,7 +315,7 @@ impl<M> Deliveries<M> {
     /// Makes the next pull start at the first ordinary push. Returns whether it would otherwise have started later.
     /// The pull may then return pushes that this connection has already delivered.
     pub(super) fn rewind(&mut self) -> bool {
-        // Urgent pushes are pulled too, because some may be missing if the rewind follows the edge's resume.
+        // This also clears `urgent_live`, which `link_ready` may have set although urgent pushes are missing.
         self.fall_behind();
         if std::mem::take(&mut self.after.ordinary) == PushId(0) {
             return false;
@@ -352,7 +351,7 @@ impl<M> Deliveries<M> {
             self.after.ordinary = head.id();
         }
         if !self.resumed.is_empty() {
-            // The priority of a resumed push is unknown, so it is kept until `after` has passed it for both priorities.
+            // `resumed` stores no priorities, so a push stays in it until `after` has passed it for both priorities.
             let passed = self.after.ordinary.min(self.after.urgent);
             self.resumed.to_mut().retain(|resumed| *resumed > passed);
         }
@@ -423,9 +422,9 @@ impl<M> Deliveries<M> {
         self.release(if live { PushId(u64::MAX) } else { self.after.ordinary });
     }
 
-    /// Returns whether a message without status has to be queued, because writing it now would overtake a
-    /// retained message, an earlier message without status, or a push up to `after`. `can_be_owed` means that
-    /// the terminal has a number, without which it has no pushes to pull.
+    /// Returns whether a message without status has to be queued, because writing it now could overtake a retained
+    /// message, a push up to `after`, or a message without status whose `Order::after` is at most `after`.
+    /// `can_be_owed` means that the terminal has a number, without which it has no pushes to pull.
     pub(super) fn must_queue(&self, after: PushId, can_be_owed: bool) -> bool {
         let is_ahead = |waiting: &Waiting<M>| {
             let id = waiting.queued.head.id();
@@ -465,8 +464,8 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// Like [`Self::put_untracked`], but before the queued pushes that the message does not follow, as if it had been
-    /// written at once.
+    /// Like [`Self::put_untracked`], but the message may overtake the pushes at the end of the queue that are newer
+    /// than `order.after`.
     pub(super) fn put_untracked_ahead(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
         // `is_retained` is also true for the id of a message without status.
         let is_ahead =

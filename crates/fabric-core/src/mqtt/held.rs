@@ -215,8 +215,8 @@ impl Subscriptions {
         self.look_at_each = (kinds.best_effort > 0 && kinds.replicated > 0) || kinds.special > 0;
     }
 
-    /// Returns the QoS of a delivery. For a topic push, that is the lower of the push's own ([MQTT-3.8.4-8]) and the
-    /// highest granted to a matching subscription ([MQTT-3.3.4-2]). For `marked`, see [`super::Queued::marked`].
+    /// Returns the QoS of a delivery. A topic push may be downgraded to the QoS that its subscriptions were granted
+    /// ([MQTT-3.8.4-8], [MQTT-3.3.4-2]). For `marked`, see [`super::Queued::marked`].
     #[inline]
     pub(super) fn effective_qos(
         &self,

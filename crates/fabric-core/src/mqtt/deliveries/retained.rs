@@ -50,9 +50,9 @@ impl<M: MessageHandle> Deliveries<M> {
         self.retained
     }
 
-    /// Returns whether live messages may keep waiting for retained ones. They may not once the queue fills
-    /// up: QoS 0 messages would soon be dropped, or there would be no room to pull the pushes that must
-    /// precede the next page of retained messages.
+    /// Returns whether live messages may keep waiting for retained ones. Returns `false` if QoS 0 messages might soon
+    /// be dropped, or if too many pushes are queued for the next pull to start. The next page of retained messages may
+    /// have to follow the pushes of that pull.
     pub(in crate::mqtt) fn has_room_to_hold(&self) -> bool {
         self.untracked_len < UNTRACKED_LEN_MAX / 2
             && (self.feed != Feed::Behind || usize::from(self.pushes) <= PULL_BELOW)

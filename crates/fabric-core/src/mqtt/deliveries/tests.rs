@@ -176,8 +176,7 @@ fn a_terminal_that_pulls_ordinary_pushes_takes_urgent_ones_as_they_are_dispatche
 fn an_urgent_push_stays_behind_whatever_holds_a_place_of_the_window() {
     let mut deliveries = live();
     (1..=3).for_each(|id| deliveries.push_live(push(id)));
-    // The second push has a packet id before the first, as when its QoS 2 exchange is committed ahead of its
-    // turn.
+    // Only the second push has a packet id, as when its QoS 2 exchange is begun ahead of its turn.
     deliveries.queue.to_mut()[1].packet_id = Some(1);
     deliveries.push_live(urgent(4));
     assert_eq!(ids(&deliveries), [1, 2, 4, 3]);
