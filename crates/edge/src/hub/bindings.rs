@@ -97,7 +97,7 @@ impl Bindings {
         old
     }
 
-    /// Updates the terminal number and session of the binding, if it still belongs to `conn`.
+    /// If the binding still belongs to `conn`, sets its terminal number, and its session if one is given.
     pub(crate) fn change(
         &mut self,
         app: AppId,

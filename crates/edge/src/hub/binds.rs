@@ -53,8 +53,8 @@ pub(super) struct Binds {
     unbinding: foldhash::HashMap<ConnId, Epoch>,
     /// The highest epoch of any Bound so far. Bounds arrive in the order of their epochs.
     last_epoch: Epoch,
-    /// The leader's takeover orders that arrived before the Bound of the binding that they end. Each is
-    /// carried out once that Bound has arrived.
+    /// The leader's takeover orders that arrived before the Bound of the binding that they end. Each waits for that
+    /// Bound. A new link discards them.
     early_takeovers: BTreeMap<Epoch, (AppId, TerminalId)>,
 }
 
@@ -70,9 +70,8 @@ pub(super) struct PendingBind {
     peer_and_version: (SocketAddr, u8),
     /// Whether the connection has ended, so that the binding must be released.
     is_over: bool,
-    /// The highest epoch of this terminal that the leader has ordered to end while the `Bind` was pending.
-    /// Such an order travels on another stream, and can overtake `Bound`. If the `Bound` has this epoch or a
-    /// lower one, the hub refuses the connection.
+    /// The hub refuses the connection if the `Bound` has this epoch or a lower one. Set by the leader's orders to end a
+    /// binding of this terminal, which travel on another stream and can overtake the `Bound`.
     ended_upto: Option<Epoch>,
     /// See [`BoundPart::follows`].
     follows: bool,
@@ -113,8 +112,8 @@ impl Binds {
     }
 
     /// Postpones a takeover order that has overtaken the Bound of the binding that it ends, and returns whether it did.
-    /// The connection is then accepted before it is closed. Does not postpone if the Bound may have been lost with an
-    /// earlier link, or if the order is repeated, because the leader may then no longer wait for Unbound.
+    /// The connection is then accepted before it is closed. Does not postpone if the order is repeated, or if the Bound
+    /// may have been lost with an earlier link. In both cases, the leader may have stopped waiting for Unbound.
     fn delays_takeover(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) -> bool {
         let awaits_bound = |bind: &PendingBind| {
             bind.bind_no > self.repeated_upto && bind.app == app && bind.terminal == *terminal
@@ -171,8 +170,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Handles the commit of a disconnect event or `Mark`. Reports the connection's end to the leader, and
-    /// sends the terminal's next Bind if it was waiting.
+    /// Handles the commit of a disconnect event or `Mark`. Sends the close frames and the terminal's next Bind, if they
+    /// were waiting for that commit.
     pub(super) fn event_committed(&mut self, seq: u64) {
         let Some((close_frames, next)) = self.events.committed(seq) else { return };
         self.send_close_frames(Some(close_frames));
@@ -372,7 +371,7 @@ impl Binder<'_> {
         self.cx.respond(conn, ToShard::Registered(conn, no));
     }
 
-    /// Handles an order to close a connection that arrives on the delivery stream, and so may overtake its Bound.
+    /// Handles a close order from the delivery stream. The order may have overtaken the connection's Bound.
     pub(super) fn handle_deliver_close(
         &mut self,
         (app, terminal): (AppId, &TerminalId),

@@ -20,8 +20,8 @@ struct Last {
 }
 
 impl Chains {
-    /// Records a message's sequence number in the publish lane and its index in its bundle. Returns its predecessor,
-    /// unless there is none or it is known to be accepted.
+    /// Records a message's sequence number in the publish lane and its index in its bundle. Returns its predecessor if
+    /// that has no response yet. If the chain is already refused, records nothing and returns `Predecessor::REFUSED`.
     pub(super) fn add<T>(
         &mut self,
         unanswered: &mut Unanswered<T>,

@@ -27,7 +27,8 @@ impl Confirmations {
         self.unsent.push((conn, request));
     }
 
-    /// Sends one request for all sessions of this turn. Must be called after the filter changes are sent.
+    /// Sends one request for all sessions of this turn, or responds to them at once if the leader cannot be asked. Must
+    /// be called after the filter changes are sent.
     pub(super) fn send(&mut self, cx: &mut Context, link: &mut Link) {
         if self.unsent.is_empty() {
             return;

@@ -1,5 +1,5 @@
-//! Passes the receipts of shares to the outbox. Once per turn, also sends the leader a [`Credit`] for the pushes
-//! with a final outcome, so that it can give the members more before the receipts are committed.
+//! Passes the receipts of shares to the outbox. If credits are in use, also sends a [`Credit`] for the pushes with a
+//! final outcome, so that the leader can give the members more before the receipts are committed.
 
 use cluster_proto::{Feature, link::Credit};
 
@@ -24,7 +24,7 @@ impl Credits {
     ) {
         receipts.iter().for_each(|&(push, outcome, share)| link.machine.share_receipt(push, outcome, share));
         if cx.limits.fixed_share_window || !link.supports(Feature::ShareCredits) {
-            // Without credits, the leader assigns the member more pushes only after its receipts are committed.
+            // Without credits, acknowledged pushes stay in the member's window until their receipts are committed.
             return link.machine.hurry_receipts();
         }
         let is_only_limit = receipts.is_empty();

@@ -151,8 +151,7 @@ impl Deliverer<'_> {
     }
 
     /// Passes a withdrawal to the shards of `targets`. The edge sends no receipt for a terminal that has disconnected,
-    /// because it no longer knows whether the push was written. The leader settles the push when it learns that the
-    /// connection has ended.
+    /// because it no longer knows whether the push was written. The leader later settles the push for that terminal.
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         let link = self.link.no();
         self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Withdraw(push, part)));

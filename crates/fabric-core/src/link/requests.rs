@@ -15,8 +15,8 @@ use cluster_proto::{
 /// stays below this, because the `Bound` itself carries some of the session's subscriptions.
 pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(Level::NEWEST);
 
-/// While this many requests are unanswered, further ones are collected and sent together. Each packet and each log
-/// entry has a fixed cost at the leader.
+/// While this many kept requests are sent but unanswered, further ones are collected and sent together. That saves work
+/// at the leader, where each packet and each log entry has a fixed cost.
 const BUSY_FROM: usize = 16;
 /// The number of collected requests at which they are sent without waiting for more.
 const BATCH_MAX: u64 = 256;

@@ -21,9 +21,9 @@
 //! A QoS 2 delivery that has begun stays with its member as long as the session exists ([MQTT-4.8.2-4]), and ends with
 //! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
-//! Memory is bounded (I10). A member's window limits what it is given across all its shares. Besides that, it holds
-//! only the pushes that [`ShareTurns::claim`] records, which it had before. Every returned push was held before. Pushes
-//! for which no member has room stay in the tables.
+//! Memory is bounded (I10). A member's window and `HELD_MAX` limit what it is given across all its shares. Besides
+//! that, it holds only the pushes that [`ShareTurns::claim`] records, which it had before. Every returned push was held
+//! before. Pushes for which no member has room stay in the tables.
 
 mod credits;
 mod window;
@@ -407,7 +407,7 @@ impl ShareTurns {
         }
     }
 
-    /// Returns whether a push up to `upto` may still wait for a connected member to have room.
+    /// Returns whether `share` has a connected member, and may still have pushes up to `upto` to give out.
     pub fn has_backlog(&self, share: TerminalNo, upto: PushId) -> bool {
         let Some(s) = self.shares.get(&share).filter(|s| !s.members.is_empty()) else {
             return false;
@@ -520,7 +520,7 @@ impl ShareTurns {
             s.held.insert(push, held);
             let m = self.members.entry(held.member).or_default();
             m.held.insert((push, share));
-            // A new leader starts with small windows, so a member may already hold more than its window allows.
+            // `claim` ignores the window, so the member may now hold more than its window allows.
             if m.surplus() > 0 {
                 self.busy.insert(held.member);
             }
@@ -552,7 +552,7 @@ impl ShareTurns {
         }
     }
 
-    /// Recomputes whether `member` may be given pushes, and marks its shares as ready if they have some waiting.
+    /// Recomputes whether `member` may be given pushes. If it may, marks its shares with waiting pushes as ready.
     fn update_open(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get(&member) else { return };
         let is_open = m.live && m.room() > 0 && !self.paused.contains(&member);

@@ -2,11 +2,10 @@
 
 use std::collections::VecDeque;
 
-/// Values by request number. Neighbouring requests are neighbours in memory, which makes this several times cheaper
-/// than a hash map or a tree when thousands are under way.
+/// Values by request number, kept in order in one buffer. With many requests, that is cheaper than a map.
 ///
-/// A request's slot is freed only when all earlier requests have had their responses. So the caller must
-/// eventually call [`Self::answer`] for every request.
+/// A request takes up room in the buffer until it and all earlier requests are answered. So the caller must eventually
+/// call [`Self::answer`] for every request.
 #[derive(Debug)]
 pub struct Unanswered<T> {
     requests: VecDeque<(u64, Option<T>)>,

@@ -29,8 +29,8 @@ impl ShareTurns {
 
     /// Ends the period over which the members' acknowledgements are counted to size their windows.
     ///
-    /// Returns the pushes that the leader should ask members to give back: each member's newest unacknowledged pushes
-    /// beyond its window, if another member has room. A push is listed at most once per assignment.
+    /// Returns the pushes that the leader should reclaim: each live member's newest unacknowledged pushes beyond its
+    /// window, if another member has room. Skips a push whose QoS 2 exchange has begun, or that is reclaimed already.
     pub fn end_period(&mut self) -> Vec<HeldForShare> {
         let mut reclaimed = Vec::new();
         for member in std::mem::take(&mut self.busy) {
