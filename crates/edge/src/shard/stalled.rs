@@ -18,9 +18,9 @@ const ACKNOWLEDGEMENTS: [u8; 3] = [0x40, 0x50, 0x70];
 pub(super) const DISCONNECT: u8 = 0xe0;
 
 impl<T: Transport> Shard<T> {
-    /// Checks a connection whose decoding is paused. If its output is full, closes it once the terminal has stopped
-    /// reading, or at once with `disconnect_on_full_output`. If its output is not full, handles its pings and
-    /// acknowledgements.
+    /// Checks a stalled connection. If its output is not full, handles its pings and acknowledgements. Otherwise tries
+    /// a write, and closes the connection after `NO_PROGRESS_MS` without progress. With `disconnect_on_full_output`,
+    /// also closes it if the output is still full after the write.
     pub(super) fn poll_stalled(&mut self, slot: u32) {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };

@@ -30,7 +30,7 @@ pub(super) struct Stream<T> {
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    /// The number of bytes received since the last `take_encrypted`, including those of incomplete records.
+    /// The number of TLS bytes received since the last `Transport::take_encrypted`, including incomplete records.
     pub(super) len: u32,
     /// Whether the peer has ended TLS. TCP may stay open, so no readiness event reports that.
     pub(super) has_ended: bool,

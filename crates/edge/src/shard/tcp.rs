@@ -48,7 +48,7 @@ impl Tcp {
 impl Read for Tcp {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let result = self.stream.read(bytes);
-        // A short read has emptied the socket, which saves the read that would return `WouldBlock`.
+        // Treating a short read as proof of an empty socket saves the read that would return `WouldBlock`.
         let is_emptied =
             !self.may_stop_early && result.as_ref().is_ok_and(|count| (1..bytes.len()).contains(count));
         self.is_readable = !is_emptied && !would_block(&result);

@@ -1,11 +1,10 @@
-//! Merges publishes and receipts into the messages that already wait for the hub, so that the hub handles one
-//! message for many. A *bundle* here holds terminals' messages and PUBRELs for the log. It is *open* while it
-//! is the last message and not full.
+//! Merges publishes and receipts into the `ToHub` messages that already wait, so that the hub handles one message for
+//! many. A *bundle* here holds publishes and PUBRELs for the log. It is *open* while it is last in `to_hub` and not
+//! full.
 //!
-//! Receipts and QoS 2 steps are inserted before the open bundle. That changes no guaranteed order, because
-//! they reach the leader on a different stream than publishes. Within a bundle, messages overtake PUBRELs.
-//! That is safe because a terminal cannot reuse a packet id before its PUBREL is committed. Nothing else is
-//! reordered.
+//! Receipts and QoS 2 steps are inserted before a trailing bundle. That changes no guaranteed order, because they reach
+//! the leader on a different stream than publishes. Within a bundle, publishes overtake PUBRELs. That is safe because a
+//! terminal cannot reuse a packet id before its PUBREL is committed. Nothing else is reordered.
 
 use cluster_proto::{
     Message, Outcome, PushId, TerminalId, TerminalNo,
@@ -39,8 +38,8 @@ pub(super) fn add_receipt(to_hub: &mut Vec<ToHub>, receipt: (PushId, Outcome, Te
     }
 }
 
-/// Adds a receipt for a share's push, with the member's Receive Maximum. If `receipt` is `None`, only the
-/// Receive Maximum is reported.
+/// Adds a member's receipt for a share's push. `receipt` may be `None`, to report only the member's Receive Maximum.
+/// `receive_maximum` is ignored if the call merges into an earlier message for this member.
 pub(super) fn add_share_receipt(
     to_hub: &mut Vec<ToHub>,
     (member, receive_maximum): (TerminalNo, Option<u16>),

@@ -42,8 +42,8 @@ impl<T: Transport> Shard<T> {
         self.subscriptions.reuse(slots);
     }
 
-    /// Adds a message to the burst. By the end of the batch at the latest, the burst is offered to every
-    /// matching subscriber of this shard. That needs neither a leader nor a lease.
+    /// Adds a message to the *burst*, a run of messages on one topic. By the end of the batch at the latest, the burst
+    /// is offered to every matching subscriber of this shard. That needs neither a leader nor a lease.
     pub(super) fn gather(&mut self, message: Transient) {
         if !self.burst.takes(&message) {
             self.deliver_burst();
@@ -150,8 +150,8 @@ impl<T: Transport> Shard<T> {
         self.deliver_queued_without_lease(slot);
     }
 
-    /// Writes queued QoS 0 messages if the edge has no lease. Such messages need no lease, but without one
-    /// [`Shard::moment`] gives the session no room.
+    /// Writes queued QoS 0 messages if the shard lacks a live link or a lease. These messages need neither, but
+    /// [`Shard::moment`] gives the session no room then.
     pub(super) fn deliver_queued_without_lease(&mut self, slot: u32) {
         if !self.may_write_pushes() {
             let room = self.room_below(TRANSIENT_ROOM, slot);

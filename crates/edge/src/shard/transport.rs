@@ -61,7 +61,7 @@ pub trait Transport {
         Ok(())
     }
 
-    /// Buffers a ping if the connection is an idle WebSocket through an HTTP proxy, and returns whether it did.
+    /// Buffers a ping if the connection is an open, proxied WebSocket between two frames. Returns whether it did.
     fn ping(&mut self) -> bool {
         false
     }

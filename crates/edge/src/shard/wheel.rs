@@ -5,9 +5,8 @@ use cluster_proto::EdgeMs;
 /// The number of buckets. A deadline beyond them fires early, from the last bucket, and is then armed again.
 const TICKS: usize = 256;
 
-/// A timer wheel with one bucket of keys per tick. When an entry fires, the shard only checks the
-/// connection's real deadline. Postponing a deadline therefore needs no change to the wheel, and entries are
-/// never cancelled.
+/// A timer wheel with one bucket of keys per tick. Entries are never cancelled. When one fires, the shard looks up the
+/// connection's current deadline, so postponing a deadline needs no change to the wheel.
 #[derive(Debug)]
 pub(crate) struct Wheel<K> {
     buckets: Vec<Vec<K>>,

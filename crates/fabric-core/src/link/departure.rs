@@ -2,7 +2,7 @@
 //! reach no control node.
 //!
 //! Normally the leader orders the disconnects ([`super::pace`]). Only an edge that is shutting down or isolated also
-//! disconnects terminals by itself: evenly until its deadline, and at a minimum rate if no leader sets the pace.
+//! disconnects terminals by itself. It spreads them evenly until its deadline, and may go faster if no leader paces it.
 
 use cluster_proto::{
     EdgeMs,
@@ -88,7 +88,7 @@ impl Departure {
         }
     }
 
-    /// Returns whether the edge accepts terminals. Only [`Self::poll`] updates the field `refuses`.
+    /// Returns the edge's state to report to the leader. Only [`Self::poll`] updates its field `refuses`.
     pub fn intake(&self) -> Intake {
         self.intake
     }

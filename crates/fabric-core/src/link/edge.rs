@@ -41,9 +41,8 @@ const GREETING_TIMEOUT_MS: u64 = 3_000;
 /// The time limit for the leader to confirm a resume. The resume of a full edge has some megabytes. Each heartbeat
 /// response restarts this timeout: a leader that responds is alive, and busy with the resume of this edge or another.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
-/// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader
-/// steps down well within this time. A node that still leads in an earlier term after that must belong to
-/// another cluster, such as a restored one, which the edge then joins.
+/// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader steps down
+/// well within this time. After that, the edge assumes that such a leader belongs to another cluster, and joins it.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
 /// The number of unanswered heartbeats after which the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
@@ -336,8 +335,8 @@ impl EdgeLink {
 
     /// Reports the edge's state to the leader, in response to [`EdgeOutput::Welcomed`].
     ///
-    /// Adds the pushes with uncommitted receipts to `in_flight`. A share's receipt has the share's number, so the
-    /// reported sets may contain shares as well as terminals.
+    /// Adds the pushes with uncommitted receipts to `in_flight`, except for `Returned` receipts. A share's receipt has
+    /// the share's number, so the reported sets may contain shares as well as terminals.
     pub fn resume(
         &mut self,
         bindings: Vec<BindingReport>,
@@ -378,8 +377,8 @@ impl EdgeLink {
         }
     }
 
-    /// Responds to [`LeaderControl::Unbind`], once the connection is closed and its receipts are in the outbox. For
-    /// `unacknowledged`, see [`cluster_proto::link::Unbind::unacknowledged`].
+    /// Responds to [`LeaderControl::Unbind`] if the link is live. Call this once the connection is closed and its
+    /// receipts are in the outbox. For `unacknowledged`, see [`cluster_proto::link::Unbind::unacknowledged`].
     pub fn unbound(&mut self, epoch: Epoch, unacknowledged: Option<Vec<Unacknowledged>>) {
         if self.is_live() {
             let receipts_seq = self.outbox.covering_seq();
@@ -403,7 +402,7 @@ impl EdgeLink {
         seq
     }
 
-    /// Adds a terminal's receipt to the outbox. Call [`EdgeLink::flush`] after a batch of receipts.
+    /// Adds a receipt to the outbox, unless the leader would not understand it. Call [`EdgeLink::flush`] after a batch.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         if self.is_understood(outcome) {
             self.outbox.add(push, outcome, no);
@@ -430,8 +429,8 @@ impl EdgeLink {
         self.outbox.add_step(step)
     }
 
-    /// Sends credits, so that the leader can assign more pushes to the members of shares. Credits are not resent on a
-    /// new link, because the commit of the receipts frees the same room in the members' windows.
+    /// Sends credits if the link is live, so that the leader can assign more pushes to the members of shares. Credits
+    /// are not kept for a new link, because the commit of the receipts frees the same room in the members' windows.
     pub fn credit(&mut self, credits: Vec<Credit>) {
         if self.is_live() {
             self.control(EdgeControl::Credits(credits));
@@ -527,8 +526,7 @@ impl EdgeLink {
         self.lease.unanswered() > 0
     }
 
-    /// Drops the link and searches for the leader again. Pushes that the edge has discarded are delivered on the next
-    /// link if they are still owed.
+    /// Drops the link if it is resuming or live, and searches for the leader again.
     pub fn restart(&mut self, now_ms: EdgeMs) {
         if matches!(self.state, EdgeState::Resuming | EdgeState::Live) {
             self.lose(now_ms, true);

@@ -7,7 +7,7 @@
 //! ```
 //! tungstenite is used only for frame headers and for the handshake's accept key. Its own reader and writer keep a
 //! buffer per connection and copy every message. Here a frame's payload is passed on as it arrives, so an idle
-//! connection holds only a [`WebSocket`], and a frame of any length costs no memory.
+//! connection holds only a [`WebSocket`], and a long frame needs no extra buffer.
 //!
 //! If several pings are waiting, only the last one gets a pong.
 
@@ -38,7 +38,7 @@ pub(super) struct WebSocket {
     head: Vec<u8>,
     /// The number of unwritten payload bytes of the current frame. No other frame may be written before them.
     out_left: usize,
-    /// The payload of the pong to send before the next frame. Only the latest ping has to be answered.
+    /// The payload of the pong to send before the next data frame. Only the latest ping has to be answered.
     pong: Option<Vec<u8>>,
     is_closing: bool,
     has_ended: bool,
@@ -72,8 +72,8 @@ impl WebSocket {
         self.has_ended
     }
 
-    /// Decodes frames in place, moves their payload to the front of `bytes`, and returns its length. Queues the
-    /// responses to control frames. On a protocol violation, queues a Close frame with its code and returns an error.
+    /// Decodes frames in place, moves their payload to the front of `bytes`, and returns the payload's length. Queues
+    /// the responses to control frames. On a protocol violation, calls `close` and returns an error.
     pub(super) fn decode(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let (mut read, mut written) = (0, 0);
         while read < bytes.len() && !self.has_ended {
@@ -212,7 +212,7 @@ impl WebSocket {
         if of_payload == 0 { Err(io::ErrorKind::Interrupted.into()) } else { Ok(of_payload) }
     }
 
-    /// Writes the pending header and control frames. Returns `WouldBlock` if some bytes remain.
+    /// Writes the pending header and control frames. A pong stays queued while a data frame is unfinished.
     pub(super) fn flush(&mut self, mut write: impl FnMut(&[u8]) -> io::Result<usize>) -> io::Result<()> {
         // A pong is encoded only after the earlier bytes are written, so that a newer one can replace it until then.
         while self.wants_write() {

@@ -26,7 +26,7 @@ impl EdgeLink {
         }
     }
 
-    /// Replaces the addresses at which the next search looks for the leader. An empty list is ignored.
+    /// Replaces the addresses at which the edge looks for the leader. An empty list is ignored.
     pub fn set_seeds(&mut self, seeds: Vec<String>) {
         if !seeds.is_empty() {
             self.options.seeds = seeds;
