@@ -59,7 +59,7 @@ pub(super) struct PushCopy {
     pub(super) progress: Progress,
 }
 
-/// The state of all copies of a push together.
+/// How far the delivery of a split push has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// No copy was written.
@@ -79,7 +79,7 @@ pub(super) enum Progress {
 }
 
 impl InFlight {
-    /// Returns whether the exchange has no PUBLISH left to write, and so uses the Receive Maximum ([MQTT-3.3.4-9]).
+    /// Returns whether the exchange counts against the terminal's Receive Maximum ([MQTT-3.3.4-9]).
     fn is_written(&self) -> bool {
         matches!(self.phase, Phase::Sent | Phase::Receive(_) | Phase::PubRelSent)
     }
@@ -92,7 +92,7 @@ impl InFlight {
 
 /// The deliveries that have a packet id. A new delivery is added only while there are fewer than `window`, or fewer
 /// than `shared_window` for a share's push with QoS 1. Resumed deliveries and the copies of a push may exceed these
-/// limits, but are written only while fewer than `window` deliveries are written and unfinished.
+/// limits. A QoS 1 or 2 message among them is written only while fewer than `window` written deliveries are unfinished.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
     /// The deliveries, oldest first. Acknowledgements mostly come in this order ([MQTT-4.6.0-2]), so searches are

@@ -66,7 +66,7 @@ pub struct Connect {
     pub properties: ConnectProperties,
 }
 
-/// The properties of CONNECT. Absent ones have the defaults of MQTT 5.
+/// The properties of CONNECT. `None` means that the property is absent, so its MQTT 5 default applies.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConnectProperties {
     pub session_expiry_s: Option<u32>,
@@ -102,7 +102,7 @@ pub struct ConnAck {
     pub properties: ConnAckProperties,
 }
 
-/// The properties of CONNACK. Absent ones have the defaults of MQTT 5.
+/// The properties of CONNACK. `None` means that the property is absent, so its MQTT 5 default applies.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConnAckProperties {
     /// Session Expiry Interval, if it differs from the requested one.

@@ -23,7 +23,7 @@ struct Restrictions {
     /// The credential's filters, or `None` if the rules decide. Likewise for `subscribe`.
     publish: Option<Box<[Box<str>]>>,
     subscribe: Option<Box<[Box<str>]>>,
-    /// The expanded rules. `None` means that there are no rules, which allows everything but `$SYS`.
+    /// The expanded rules, or `None` if no rules are set or the credential's filters decide both actions.
     rules: Option<Box<[TopicRule]>>,
     /// Whether `$SYS` may be read regardless of the rules.
     reads_sys: bool,

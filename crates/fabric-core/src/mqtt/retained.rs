@@ -60,8 +60,8 @@ pub(super) struct Asks {
     parked: bool,
     /// The ask of the most recent page. Its `after` advances as the page's messages are written.
     page: Option<Ask>,
-    /// The last push before the leader read `page`. It is set until the page has been moved ahead of the live
-    /// messages that wait for it.
+    /// The last push before the leader read `page`. Set only while the page has yet to be moved ahead of the
+    /// queued messages that wait for it.
     pub(super) unplaced: Option<PushId>,
 }
 
@@ -200,7 +200,7 @@ impl Asks {
     /// Returns what the next connection needs to continue: the position of each filter, and the
     /// [exceptions](RetainedRest::exceptions) to those positions.
     ///
-    /// `is_writing` means that messages of the most recent page are still queued. The next connection resumes some
+    /// `is_writing` means that messages with `Origin::Retained` are still queued. The next connection resumes some
     /// queued retained messages as QoS 2 exchanges, and must not request them again. `recorded` has the topics of
     /// those with `Origin::Retained`, and `trailing` of those with `Origin::Trailing`.
     pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
@@ -222,7 +222,7 @@ impl Asks {
         for (ask, topic) in singles.chain(of_page) {
             // A topic is an exception if it is resumed although the position has not reached it, or if the
             // position has passed it and it is not resumed. A later SUBSCRIBE to the same filter must receive a
-            // resumed topic again. Its position has another `upto`, so the topic does not become an exception.
+            // resumed topic again. The new ask has another `upto`, so the topic does not become an exception.
             let expected = resumed.contains(topic).then_some(ask.upto);
             if ahead(&ask.filter, topic) == expected {
                 exceptions.entry((&*ask.filter, ask.upto)).or_default().insert(topic);

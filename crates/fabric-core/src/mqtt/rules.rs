@@ -89,9 +89,9 @@ pub fn need_attributes(rules: &[TopicRule]) -> bool {
 /// tag has several values, each yields its own filter. Only the first such tag in the rule is expanded like
 /// this.
 ///
-/// A value is unusable if it is missing, if it has a special meaning in filters, or if it belongs to a second
-/// tag with several values. An unusable value never widens the permissions: an allow rule yields no filter,
-/// and a deny rule gets a wildcard in its place.
+/// A value is unusable if it is missing or empty, if it has a special meaning in filters, or if it belongs to a
+/// second tag with several values. An unusable value never widens the permissions: an allow rule yields no filter,
+/// and a deny rule gets a wildcard at the value's topic level.
 pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     let mut tags = rule.filter.split('/').flat_map(pieces).filter_map(|piece| match piece {
         Ok(Piece::Tag(key)) => Some(key),
@@ -105,7 +105,7 @@ pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     }
 }
 
-/// Returns the filters of a rule for the `chosen` tag value. A deny rule yields two if a value at the start
+/// Returns the filters of a rule for the `chosen` tag value. A deny rule may yield two if a value at the start
 /// of the filter begins with `$`. For the terminal `$SYS`, `{terminal}/x` becomes `+/x`, like any unusable
 /// value. Because `+` does not match a leading `$`, the rule also yields `$SYS/x`.
 fn filters(

@@ -79,8 +79,8 @@ impl<M: MessageHandle> Session<M> {
         live.remove_forbidden(&self.cx, out);
         live.renewal = Renewal::Committing;
         let right = live.will_right(&self.cx);
-        // `Refused` is committed even if it is unchanged. If changed ACL rules had already forbidden the
-        // will, only this edge knows that. The leader would publish the will if the rules changed back.
+        // `Refused` is committed even if it is unchanged. If changed ACL rules had already forbidden the will, only
+        // this edge knows that. Without the commit, the leader would publish the will if the rules changed back.
         let is_news = |right: &WillRight| *right == WillRight::Refused || before.as_ref() != Some(right);
         match right.filter(|right| live.sequence.is_supported && is_news(right)) {
             Some(right) => out.push(Action::RenewWill(Box::new(right))),

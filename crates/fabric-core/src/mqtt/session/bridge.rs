@@ -5,9 +5,9 @@ use cluster_proto::link::SubscriptionOptions;
 
 use crate::subscriptions::filter;
 
-/// Returns the options for a bridge's subscription, which it cannot request itself before MQTT 5. No Local
-/// keeps the bridge's own messages from coming back. Retain As Published lets the other broker retain what is
-/// retained here.
+/// Adds the subscription options that a bridge needs but cannot request before MQTT 5. No Local, which a shared
+/// subscription may not have, keeps the bridge's own messages from coming back. Retain As Published lets the other
+/// broker retain what is retained here.
 pub(super) fn options(asked: SubscriptionOptions, is_shared: bool) -> SubscriptionOptions {
     SubscriptionOptions { no_local: !is_shared, retain_as_published: true, ..asked }
 }

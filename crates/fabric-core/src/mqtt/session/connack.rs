@@ -10,8 +10,7 @@ use crate::mqtt::{
     size::connack_len,
 };
 
-/// The smallest Maximum Packet Size at which CONNACK includes nonessential properties, such as those that restate
-/// defaults.
+/// If the terminal's Maximum Packet Size is below this, CONNACK omits some optional properties.
 const ROOMY: u32 = 256;
 /// The size of an MQTT 5 CONNACK without properties.
 const REFUSAL_LEN: u32 = 5;

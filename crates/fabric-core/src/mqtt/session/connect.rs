@@ -170,8 +170,7 @@ impl<M: MessageHandle> Session<M> {
         self.cx.config.packet_len_max
     }
 
-    /// Lowers the Maximum Packet Size that CONNACK announces to the cluster's limit. Call it before
-    /// [`Self::handle_bound`].
+    /// Caps CONNACK's Maximum Packet Size at `len_max`, the cluster's limit. Call it before [`Self::handle_bound`].
     pub fn limit_packets(&mut self, len_max: u32) {
         if let Stage::Binding(opening) = &mut self.stage {
             opening.announced_len_max = opening.announced_len_max.min(len_max);
@@ -252,7 +251,7 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let session_expiry_s = match std::mem::replace(&mut self.stage, Stage::Closed) {
-            // Report the requested expiry instead of 0, because the leader may have opened the session already.
+            // The leader may have opened the session already, and reporting an expiry of 0 would end it.
             Stage::Authenticating(opening) | Stage::Binding(opening) => opening.session_expiry_s,
             _ => 0,
         };

@@ -3,8 +3,8 @@
 //! The message keeps one entry in the queue until its last copy is written. That entry has the packet id of
 //! the next copy.
 //!
-//! The push is reported as delivered when the terminal has accepted every copy. It is reported as sent if one
-//! copy was written and another is refused or abandoned.
+//! The push is reported as delivered when the terminal has accepted every QoS 1 and 2 copy. It is reported as sent if
+//! one copy was written and another is refused or abandoned.
 
 use cluster_proto::{
     DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::WITHDRAWN_ACK_WAIT_S, link::Step,
@@ -63,7 +63,7 @@ impl<M: MessageHandle> Live<M> {
         Some(len)
     }
 
-    /// Puts the copies of a message into the window. Returns whether it has any.
+    /// Puts the copies of a message into the window. Returns `false` if the message is not to be split.
     fn split(&mut self, waiting: &Waiting<M>, out: &mut Vec<Action<M>>) -> bool {
         let Some(message) = &waiting.queued.message else { return false };
         let has_copies = self.is_copy(waiting.packet_id);
@@ -268,7 +268,8 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    /// Prepares the window for the end of the connection: once one copy is written, the others count as written too.
+    /// Prepares the window for the end of the connection. Removes the open copies of `Settled` pushes. For any other
+    /// push, once one copy is written, the rest count as written too.
     pub(super) fn leave_copies(&mut self) {
         let is_open_copy = |entry: &&InFlight| entry.copy.is_some() && entry.is_open();
         let open: Vec<InFlight> = self.deliveries.window.iter().filter(is_open_copy).copied().collect();
@@ -299,7 +300,7 @@ impl<M: MessageHandle> Live<M> {
         Some((entry, entry.copy?))
     }
 
-    /// Returns the copies of a push that are unwritten or wait for an acknowledgement, in the order of writing.
+    /// Returns the copies of a push whose exchanges have not advanced past their PUBLISH, in the order of writing.
     fn open_copies(&self, push: PushId) -> Vec<InFlight> {
         let is_open_copy = |entry: &&InFlight| entry.push == push && entry.copy.is_some() && entry.is_open();
         self.deliveries.window.iter().filter(is_open_copy).copied().collect()
