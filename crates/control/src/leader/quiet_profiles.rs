@@ -31,8 +31,8 @@ pub(super) struct QuietProfiles {
 #[derive(Debug)]
 struct Combination {
     own: Own,
-    /// When the zone's local time was last computed, in minutes since the Unix epoch, and the resulting minute of the
-    /// day.
+    /// The last computed local time in the zone: the minutes since the Unix epoch, and the corresponding local minute
+    /// of the day.
     clock: Option<(u64, u16)>,
 }
 

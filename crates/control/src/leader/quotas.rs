@@ -54,8 +54,8 @@ impl AppQuotas {
         }
     }
 
-    /// Returns whether the app has reached its connection quota, from which takeovers are exempt. A new leader does not
-    /// count the connections of edges that have not resumed.
+    /// Returns whether the app has reached its connection quota. A new leader does not count the connections of edges
+    /// that have not resumed.
     pub(super) fn is_full(&self, presence: &Presence, app: AppId) -> bool {
         let most = self.quotas.get(&app).map_or(0, |quotas| quotas.connections);
         most > 0 && presence.connected(app) >= most

@@ -16,8 +16,8 @@ use crate::quiet;
 /// have some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
-/// The most due stages per app that a step skips to find other releases, while the pushes in flight are unknown. A
-/// stage must wait during that time, because the terminals that it has reached cannot be counted.
+/// How many extra due releases are read per app while the pushes in flight are unknown. They make up for the stages
+/// that are skipped during that time, because the terminals reached cannot be counted.
 const STAGES_SKIPPED_MAX: usize = 64;
 
 /// Returns the command for up to `limit` due releases. For each app, it stops before the first push that needs
@@ -74,8 +74,8 @@ fn release(cx: &Context, flight: &InFlightPushes<'_>, pushes: Vec<(PushId, bool)
 }
 
 /// Counts the terminals that could have acknowledged a staged push: they responded, are connected, or were sent it.
-/// Leaves out pending terminals that are quiet and were not sent it, or whose quiet hours have just ended. A result of
-/// 0 postpones the check of the stage's delivery rate.
+/// Leaves out pending terminals that are quiet and were not sent it, and those whose quiet hours have just ended. If
+/// the latter are too many, returns 0, which postpones the check of the stage's delivery rate.
 fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     let answers = [
         State::Delivered,

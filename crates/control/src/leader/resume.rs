@@ -7,12 +7,12 @@
 //!
 //! - Its bindings from before the resume stay valid, until a report replaces them or the last step ends them.
 //! - Dispatch notes which of its terminals miss a push, and the last step has them pull.
-//! - A Bind for one of its terminals is [postponed](super::postponed).
+//! - A Bind for one of its numbered terminals is [postponed](super::postponed).
 //!
-//! A `Push` or `Relay` that the edge may have read before it resumed is refused as `Stale` if its terminal is bound to
-//! another edge: this leader may not know the connection that sent it. An edge of level 8 does not report which
-//! publishes those are, so the rule covers all that arrive within one lease (5 s) of its resume. Older edges are
-//! exempt.
+//! A terminal's publish (`PublishBody::Push*` or `Relay`) that the edge may have read before it resumed is refused as
+//! `Stale` if the terminal is bound to another edge: this leader may not know the connection that sent it. An edge of
+//! level 8 does not report which publishes those are, so the rule covers all that arrive within one lease (5 s) of its
+//! resume. Older edges are exempt.
 
 use std::collections::{BTreeMap, VecDeque};
 

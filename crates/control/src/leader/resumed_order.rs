@@ -20,9 +20,9 @@ use super::{context::Context, withheld::Withheld};
 /// were all in the window or the queue of one connection.
 const READ_MAX: usize = 4_096;
 
-/// Adds to `outbound` the pending pushes that precede a recorded QoS 2 delivery of the same priority, and sorts the
-/// deliveries of each priority by push id. The added ones have QoS 1, because an edge settles or records its pushes of
-/// any other QoS before it begins a later QoS 2 delivery.
+/// Adds to `outbound` the pending pushes that may have been written before a begun QoS 2 delivery of the same priority,
+/// unless they are withheld, and sorts them into place by push id. The added ones have QoS 1, because an edge settles
+/// or records its pushes of any other QoS before it begins a later QoS 2 delivery.
 pub(super) fn restore(
     cx: &Context,
     withheld: &Withheld,

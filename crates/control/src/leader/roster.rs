@@ -214,7 +214,7 @@ impl Roster {
         self.ask_to_unbind(out, app, terminal, binding, reason)
     }
 
-    /// Sends a revocation to the linked edges, on the deliver and control streams. No `terminal` means the whole app.
+    /// Sends a revocation to the linked edges. If `terminal` is `None`, it covers the whole app.
     pub(super) fn revoke(
         &self,
         cx: &mut Context,

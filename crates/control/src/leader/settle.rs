@@ -11,8 +11,8 @@ use super::{
     collapse, context::Context, drops, in_flight::InFlightPushes, periodic_tasks::Round, withheld::Withheld,
 };
 
-/// The positions of the periodic searches for unsettled pushes. Each search method reads one page of `limit` pushes,
-/// and returns whether to read the next at once.
+/// The positions of the periodic searches for unsettled pushes. Each search method does one step, and returns whether
+/// to do the next at once.
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     withdrawn: Round,
@@ -30,7 +30,7 @@ impl Settling {
         Self { offline_upto: inherited, ..Self::default() }
     }
 
-    /// Repeats withdrawals, in case a request or response was lost, and settles the terminals that have disconnected.
+    /// Repeats withdrawals, in case a request or response was lost. Settles those pushes for disconnected terminals.
     pub(super) fn settle_lost(
         &mut self,
         cx: &mut Context,
@@ -60,8 +60,8 @@ impl Settling {
         self.withdrawn.has_more() || self.replaced.has_more()
     }
 
-    /// Forgets the pushes in flight that are no longer pending for any terminal. Apply can settle a push without a
-    /// receipt, as when a session ends. Also drops QoS 0 pushes in flight for the terminals that have disconnected.
+    /// Forgets the pushes in flight that are no longer pending for any terminal: apply can settle without a receipt.
+    /// Once all pushes in flight are known, also drops those with QoS 0 for the terminals that have disconnected.
     pub(super) fn review_handed(
         &mut self,
         cx: &mut Context,
