@@ -86,7 +86,7 @@ impl Bridges {
         }
     }
 
-    /// Forgets removed bridges, warns about losses, and marks a bridge as in trouble while its edge is not live.
+    /// Drops removed bridges' reports, warns about losses, and marks a bridge as in trouble while its edge is not live.
     fn refresh(&mut self, cx: &Context, edges: &Edges, bridges: &[Bridge]) {
         let exists = |terminal: &TerminalId| bridges.iter().any(|it| it.terminal == *terminal);
         self.reports.retain(|terminal, _| exists(terminal));

@@ -28,7 +28,7 @@ pub(super) struct Cluster {
     /// The level and the setting `publish-ttl`, as last read from the tables.
     agreed: (Level, u64),
     settings: Arc<SharedSettings>,
-    /// The public certificate and ACME challenges for edges to serve, if the cluster has ever used ACME.
+    /// The public certificate and ACME challenges for edges to serve, if the tables hold any ACME state.
     public_tls: Option<PublicTls>,
     /// The monotonic time at which a quorum last confirmed this leader.
     confirmed_ms: Option<u64>,

@@ -106,7 +106,7 @@ pub(super) fn answered(
     replaced
 }
 
-/// Asks the edges to withdraw a replaced push from the terminals that have it in flight.
+/// Asks the edges to withdraw a replaced push that is in flight. Does nothing until the pushes in flight are known.
 pub(super) fn ask_about(cx: &mut Context, flight: &InFlightPushes<'_>, push: PushId) {
     let set = cx.tables.collapsing(push);
     if set.is_empty() || !flight.is_known() {

@@ -1,6 +1,6 @@
 //! Keeps the connected set in the tables up to date. The set exists from level 9 on.
 //!
-//! A terminal gets no push until it is in the set. Only one command is in progress at a time, and changes are batched
+//! A terminal's pulls wait until it is in the set. Only one command is in progress at a time, and changes are batched
 //! meanwhile, so a storm of connects costs few log entries.
 
 use cluster_proto::{Feature, TerminalNo, TerminalSet, rows::ConnectedRow};
@@ -77,8 +77,7 @@ impl Connected {
         }
     }
 
-    /// Adds a terminal with the next command even if it is already in the tables' set, so that its pulls wait for that
-    /// commit.
+    /// Queues a terminal to be added even if it is already in the tables' set, so that its pulls wait for that commit.
     pub(super) fn add_again(&mut self, no: TerminalNo) {
         self.to_add.insert(no);
     }

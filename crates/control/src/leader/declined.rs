@@ -99,7 +99,7 @@ pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbou
 
 /// Stops counting a reconnecting terminal's declined pushes as in flight, so that a push that was only queued
 /// for an earlier connection is dropped rather than counted as sent. The tables record which pushes were
-/// written. Only the first page of pending pushes is checked.
+/// written. Checks only the first page of pending pushes, and does nothing until the pushes in flight are known.
 ///
 /// Must be called before the terminal is bound, because `InFlightDeliveries` does not say which connection got a push.
 pub(super) fn forget_handed(

@@ -327,8 +327,8 @@ impl Dispatcher<'_> {
         }
         if push.message.qos == Qos::AtMostOnce {
             self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
-            // Record the push as handed to all bound terminals, so that a periodic task finds those whose connections
-            // end without a receipt.
+            // Record the push as handed to all its bound terminals, so that a periodic task finds those whose
+            // connections end without a receipt.
             self.flight.handed.add(push.head.id(), &self.flight.roster.bound_among(&push.pending));
         }
         if push.collapses {

@@ -2,8 +2,8 @@
 //! to emptier ones.
 //!
 //! The operator's orders are in the tables. This module keeps the rate and progress of the moves, which a new leader
-//! determines anew. An edge that refuses CONNECT, or has an excess in a rebalance, gets `SendAway` every 200 ms, with a
-//! number of terminals and weighted addresses.
+//! determines anew. On each tick it may send an edge `SendAway`, with the number of terminals to disconnect and the
+//! weighted addresses to redirect them to.
 
 use std::collections::BTreeMap;
 
@@ -133,7 +133,7 @@ impl Drains {
     }
 
     /// Returns whether every edge is drained or shutting down, in which case the drained ones keep serving terminals.
-    /// An edge without a link still counts as serving. Otherwise every leader change would reopen the drained edges.
+    /// Whether an edge has a link is ignored. Otherwise every leader change would reopen the drained edges.
     fn is_suspended(&self, edges: &Edges) -> bool {
         !edges.iter().any(|(node, edge)| edge.stays() && !self.orders.drains.contains_key(&node))
     }

@@ -1,4 +1,4 @@
-//! Tells edges which terminals are in their quiet hours, because only an edge knows its best-effort subscribers.
+//! Tells edges which terminals are in their quiet hours, so that those terminals get no best-effort copies.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
     quiet,
 };
 
-/// A check of which terminals on an edge are in quiet hours is reused for 1 ms per this many terminals.
+/// A check of which terminals on an edge are in quiet hours is reused for up to 1 ms per this many terminals.
 /// Otherwise a stream of pushes could keep the leader busy with checks.
 const TERMINALS_PER_MS: u64 = 1_000;
 
