@@ -73,8 +73,8 @@ impl Unrecorded {
         self.propose(cx);
     }
 
-    /// Handles the result of a command, and proposes the next if it succeeded. The records of a failed
-    /// command are dropped: a retry would compete with more important commands.
+    /// Handles the result of a command. After a success, proposes the next if this tick allows another. The records of
+    /// a failed command are dropped: a retry would compete with more important commands.
     pub(super) fn answered(&mut self, cx: &mut Context, result: &ProposalResult) {
         let (connections, refusals) = self.proposed.take().unwrap_or_default();
         if result.is_ok() {

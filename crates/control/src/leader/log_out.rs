@@ -15,8 +15,8 @@ use super::{
 };
 
 impl Recaller<'_> {
-    /// Proposes a logout that lists which of `pushes` are in flight. All of `pushes` are withheld from the terminal
-    /// until the outcome is known.
+    /// Proposes a logout that lists which of `pushes` are in flight, or replies with an error. Once it is proposed, all
+    /// of `pushes` are withheld from the terminal until the outcome is known.
     pub(super) fn log_out(
         &mut self,
         no: TerminalNo,

@@ -71,8 +71,8 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            // Always send `UsersVoided` with the first login configuration. If that configuration overtakes the signing
-            // keys, which use another stream, the edge does not assume a count of 0, but waits for this frame.
+            // An edge assumes a voided count of 0 only if it gets the signing keys before any login configuration. The
+            // first configuration may overtake the keys on another stream, so always send the count with it.
             let may_lack_count = has_changed && before.counts == LoginCounts::default();
             if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));

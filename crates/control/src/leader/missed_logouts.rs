@@ -17,14 +17,13 @@ use super::{declined::Declined, edges::Edges, event::LinkId, output::Output, ros
 
 /// Reading a push's status costs one extra item of a step's budget per this many terminals in its audience.
 const AUDIENCE_PER_ITEM: u64 = 16 * 1024;
-/// The most withdrawals that an edge below level 8 is sent. It needs a frame for each push, and gets only the newest,
-/// so that its queue does not overflow.
+/// An edge below level 8 needs one frame per withdrawn push. It is sent frames for at most this many pushes, the newest
+/// ones, so that its queue does not overflow.
 const SINGLE_FRAMES_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct MissedLogouts {
-    /// The reported push that is being checked, and the terminals left to check: those for which it counts as sent or
-    /// delivered.
+    /// The reported push that is being checked, and its terminals that are left to check.
     sent: Option<(PushId, std::vec::IntoIter<TerminalNo>)>,
     found: BTreeMap<PushId, TerminalSet>,
 }

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! One [`Leader`] exists per term on the leading node, and is dropped when the node loses leadership. It keeps only
-//! state that can be rebuilt. Edges report their terminals and the pushes in flight when they resume, and repeat the
-//! requests whose proposals were pending.
+//! state that can be rebuilt or is safe to lose. Edges report their terminals and the pushes in flight when they
+//! resume, and repeat the requests whose proposals were pending.
 //!
 //! [`Leader`] routes events to its parts, and coordinates the work that involves many of them, such as restoring an
 //! edge. The parts are state machines that own their state and do not know the leader. Each borrows the [`Context`] and
@@ -321,7 +321,7 @@ impl Leader {
         self.lanes.set_refusing(is_refusing);
     }
 
-    /// Sets whether this leader may pass the leadership to a node that can read more keys of push services. Meanwhile
+    /// Sets whether this leader might soon yield to a node that can read more keys of push services. While this is set,
     /// no push is handed over to the fallback webhook. Called on every tick.
     pub fn set_yielding_for_keys(&mut self, yields: bool) {
         self.cx.yields_for_keys = yields;

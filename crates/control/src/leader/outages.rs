@@ -17,9 +17,9 @@ use super::{
 
 /// The shortest interval between two records of an outage while the cluster has no edge.
 const RECORD_EVERY_MS: u64 = 5_000;
-/// The shortest interval between two records of the terminals that edges have sent away. This delay is tolerable
-/// because fallback deadlines are processed at least `RECEIPTS_LAG_MS` late, and only once every proposed record is
-/// applied.
+/// The shortest interval at which ticks log the terminals that have left a stopping or drained edge. This delay is
+/// tolerable because fallback deadlines are processed at least `RECEIPTS_LAG_MS` late, and only once every proposed
+/// record is applied.
 const SENT_AWAY_EVERY_MS: u64 = 500;
 
 #[derive(Debug, Default)]
@@ -47,8 +47,8 @@ impl Outages {
                 record_end(cx, edges);
             }
         } else if *self.had_edge.get_or_insert_with(|| cx.tables.has_had_edges()) {
-            // The edges may never return, so log the outage whenever deadlines come due. Apply limits how far they are
-            // postponed.
+            // The edges may never return, so log the outage repeatedly while deadlines are due. Apply limits how far
+            // the deadlines are postponed.
             let next_ms = self.next_record_ms.get_or_insert(cx.now.mono_ms);
             if *next_ms <= cx.now.mono_ms
                 && edges.losses.are_applied()

@@ -84,7 +84,7 @@ pub(super) struct ConnectedChange {
     pub(super) may_be_replaced: bool,
 }
 
-/// A login that waits until its terminal is registered, or its owner is recorded.
+/// A login to admit. It may first wait for a command, such as the one that registers its terminal.
 #[derive(Debug)]
 pub(super) struct Admission {
     pub(super) link: LinkId,
@@ -111,7 +111,7 @@ pub(super) struct Change {
     pub(super) seq: u64,
     pub(super) app: AppId,
     pub(super) terminal: TerminalId,
-    /// The terminal's number, if it is leaving a share and is assigned no shared pushes during the commit.
+    /// The terminal's number, if it is leaving a share. It is assigned no shared pushes until this change has a result.
     pub(super) paused: Option<TerminalNo>,
 }
 
@@ -120,7 +120,7 @@ pub(super) struct Change {
 pub(super) struct Publishing {
     pub(super) link: LinkId,
     pub(super) seq: u64,
-    /// The reason, if the leader has refused the frame. The command then only consumes its sequence number.
+    /// The reason, if the leader has refused the frame. A command is still proposed, to consume the sequence number.
     pub(super) refused: Option<RefuseReason>,
     /// The app and topic, if the frame is a push.
     pub(super) topic: Option<(AppId, Box<str>)>,

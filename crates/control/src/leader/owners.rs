@@ -46,8 +46,8 @@ impl UnrecordedOwners {
     }
 }
 
-/// Returns whether a Bind must be refused because its client is anonymous and its id has an owner. A cluster without
-/// login steps trusts every client id.
+/// Returns whether a Bind must be refused because its client is anonymous and its id has an owner other than
+/// `Owner::Shared`. A cluster without login steps trusts every client id.
 pub(super) fn refuses_anonymous(tables: &Tables, bind: &Bind) -> bool {
     bind.credential_issued_at == 0 && has_owner(tables, bind.app, &bind.terminal)
 }

@@ -5,7 +5,7 @@
 //! - has a share's QoS 2 pushes and no persistent session, because only its edge knows which were written;
 //! - subscribes to a share with QoS 2 and is at a live edge, because it may still begin an exchange.
 //!
-//! If the old edge is unreachable, the wait ends when it resumes or is declared dead.
+//! If the old edge is unreachable, the wait ends when it resumes or is declared dead. Below level 9, fewer Binds wait.
 //!
 //! A Bind also waits while the terminal's last edge is being [restored](super::resume), because that edge sends its
 //! receipts and responds to a takeover only afterwards.
@@ -36,8 +36,8 @@ pub(super) struct Postponed {
 impl Postponed {
     /// Postpones a Bind while its terminal's last edge is being restored, and otherwise returns it.
     ///
-    /// The terminal's postponed Bind, if any, is refused as stale. It is kept only if `bind_request` need not wait and
-    /// has already opened its session, because `bind_request` then repeats an older CONNECT.
+    /// Refuses the terminal's postponed Bind, if any, as stale, unless `bind_request` need not wait and has already
+    /// opened its session. Such a `bind_request` repeats a CONNECT that is older than the postponed one.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,

@@ -28,7 +28,7 @@ const MESSAGES_MAX: usize = OWED_PER_PULL_MAX;
 /// The size of the largest message that is sent along with a page. The edge fetches larger ones, so that they do not
 /// hold up the deliver stream.
 const MESSAGE_SIZE_MAX: usize = 4 * 1024;
-/// Beyond this many queued pulls, the leader serves them before it takes the next event, which holds back the links.
+/// While more pulls than this are queued, the leader serves pulls before its next event. This holds back the links.
 pub(super) const QUEUED_MAX: usize = 256 * 1024;
 
 /// A terminal's request for the next page of its pending pushes.
@@ -259,8 +259,8 @@ impl Pulls {
         }
     }
 
-    /// Drops the waiting pulls of terminals that must pull again from the start. Otherwise an old pull could be served
-    /// after the new one.
+    /// Drops the pulls of terminals that must pull again from the start, because an old pull could be served after the
+    /// new one. Pulls in `queued` are kept.
     pub(super) fn forget(&mut self, terminals: &TerminalSet) {
         self.waiting.retain(|(_, no), _| !terminals.contains(*no));
         self.long.retain(|no, _| !terminals.contains(*no));
