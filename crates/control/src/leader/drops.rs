@@ -8,7 +8,7 @@ use cluster_proto::{DropReason, NodeId, Outcome, link::Receipt};
 
 use super::{context::Context, output::Waiting, roster::Roster, withheld::Withheld};
 
-/// The outcome of a QoS 0 push for a terminal that has no connection, or is in its quiet hours.
+/// The outcome of a QoS 0 push that is dropped because its terminal has no connection or is in its quiet hours.
 pub(super) const OFFLINE: Outcome = Outcome::Dropped(DropReason::Offline);
 
 pub(super) fn propose(cx: &mut Context, withheld: &mut Withheld, drops: Vec<Receipt>) {
@@ -30,8 +30,8 @@ pub(super) fn screen(
         if item.outcome != OFFLINE {
             return true;
         }
-        // The terminal may have reconnected to an edge that has not resumed. Once all edges have, a periodic task drops
-        // such pushes.
+        // The terminal may have reconnected to an edge that has not resumed. A periodic task drops the QoS 0
+        // pushes of earlier leaders for offline terminals once all edges have resumed.
         if item.push <= cx.term.inherited && !roster.edges.all_have_reported() {
             return false;
         }

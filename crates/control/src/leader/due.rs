@@ -21,8 +21,8 @@ pub(super) struct Slack {
     pub(super) bytes: u64,
 }
 
-/// A receipt or event stream that exceeds its limits by no more than this counts as having no backlog. Without this
-/// slack, each row might be removed by a command of its own.
+/// A receipt or event stream has a backlog only if it exceeds a limit by more than this. A backlog is purged without
+/// pause, so without this slack each row might be removed by a command of its own.
 pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
 
 /// The longest that an edge with a working link is assumed to take to send a receipt.
@@ -30,7 +30,7 @@ pub(super) const RECEIPTS_LAG_MS: u64 = 500;
 /// How long a fallback deadline waits for receipts while an edge is not live or has just resumed. The wait is limited
 /// so that one edge with an unstable link cannot stop all fallbacks.
 const EDGES_WAIT_MAX_MS: u64 = 60_000;
-/// Above this audience size, each row of a push is a large set, and counts as `ROWS_PER_LARGE_SET` rows.
+/// Above this audience size, a push's sets are large, so each of its rows counts as `ROWS_PER_LARGE_SET` rows.
 const LARGE_SETS_FROM: u64 = 1_024;
 const ROWS_PER_LARGE_SET: u64 = 4;
 /// Each row that is read to resolve a late audience counts as this many of a step's `ROWS_PER_STEP_MAX` rows.
@@ -101,12 +101,12 @@ pub(super) fn rows_of_resolving(cx: &Context, push: PushId) -> Option<u64> {
     cx.tables.late_audience_rows(push).map(|rows| (rows + cx.tables.zone_rows(push)) * WEIGHT_OF_RESOLVING)
 }
 
-/// Returns the command that hands over pushes whose fallback deadline has passed. Each deadline is processed late
-/// enough for earlier receipts to arrive, so that a push acknowledged in time is not handed over.
+/// Returns the command that hands over pushes whose fallback deadline has passed. Deadlines are processed with a
+/// delay, which gives the receipts of pushes that were acknowledged before the deadline time to arrive.
 pub(super) fn hand_over(cx: &Context, edges: &Edges, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
     let wait_ms = match edges.longest_silence_ms(cx.now) {
         Some(silence_ms) => silence_ms + RECEIPTS_LAG_MS,
-        // After a long time without a leader, `EDGES_WAIT_MAX_MS` would be over before any edge could report.
+        // `EDGES_WAIT_MAX_MS` counts from the deadline, so it may have run out while there was no leader.
         None if edges.are_returning(cx.now) => return None,
         None => EDGES_WAIT_MAX_MS,
     };

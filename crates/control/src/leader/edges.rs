@@ -5,7 +5,7 @@
 //!  Unlinked ─► Hello ─► Starting (a new incarnation) ─► Resuming ─► Restoring ─► Live
 //!   │  ▲                                                                           │
 //!   │  └──────────────────── the link is closed, or silent ────────────────────────┘
-//!   └► declared dead, when its lease is over
+//!   └► declared dead, if it does not link again in time
 //! ```
 //!
 //! If a tick comes a second or more after the previous one, this process was stalled and could not hear the edges. The
@@ -40,8 +40,8 @@ use super::{
 };
 
 pub(super) const HEARTBEAT_MS: u64 = 500;
-/// The leader closes a link after this long without a control frame. If the link is broken, the edge has already
-/// abandoned it by then, because its heartbeats got no response.
+/// The leader closes a link after this long without a control frame. A live edge abandons a link whose
+/// heartbeats get no response after about the same time.
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
 /// A gap this long between ticks means that this process was stalled, and could not receive frames.
 const STALLED_MS: u64 = 1_000;
@@ -145,7 +145,7 @@ impl Edge {
         self.phase == Phase::Live
     }
 
-    /// Returns whether the edge disconnects its terminals, because it stops or is drained.
+    /// Returns whether the edge is shutting down, or is drained and already refuses CONNECT.
     pub(super) fn is_leaving(&self) -> bool {
         self.draining || self.intake.stops || self.intake.refuses
     }
@@ -539,7 +539,7 @@ impl Edges {
         edge.just_resumed_until_ms = now.mono_ms + self.timeouts.lease_ms;
     }
 
-    /// Sends `Drained` to each edge whose drained state differs from what `is_drained` returns for it.
+    /// Sends `Drained` to each welcomed edge that supports drains, if its drained state differs from `is_drained`.
     pub(super) fn set_drained(&mut self, out: &mut Output, is_drained: impl Fn(NodeId) -> bool) {
         for (node, edge) in &mut self.edges {
             let is_drained = is_drained(*node);
@@ -563,8 +563,7 @@ impl Edges {
         }
         edge.link = None;
         edge.phase = Phase::Unlinked;
-        // An edge that has sent `Draining` has nothing left to commit and is about to exit, so nothing waits for its
-        // resume.
+        // An edge that has sent `Draining` is about to exit, so the leader does not wait for it to link again.
         edge.lost_at_ms =
             if edge.draining { now.mono_ms } else { edge.heard_ms + self.timeouts.edge_lost_ms() };
         Some((node, edge.duplicate.take()))

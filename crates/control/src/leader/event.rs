@@ -49,7 +49,7 @@ impl Detour {
 
 pub type ProposalResult = Result<Applied, ProposeError>;
 
-/// The current time on two clocks: a local one for timeouts, and log time for expiry. Neither clock jumps.
+/// The current time on two clocks: a local one for timeouts, and log time for expiry.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     /// Monotonic time, in milliseconds since an arbitrary start.
@@ -162,7 +162,7 @@ pub enum Question {
     Admit(AppId, oneshot::Sender<Result<(), u64>>),
     /// Returns the number of an app's connected terminals.
     Connected(AppId, oneshot::Sender<u64>),
-    /// Returns one page, of at most this size, of an app's clients that are connected but not registered.
+    /// Returns a page, up to this size, of an app's connected unregistered clients, or `None` if an edge is not live.
     Unregistered(AppId, UnregisteredFrom, usize, oneshot::Sender<Option<UnregisteredPart>>),
     Load(oneshot::Sender<Load>),
     /// Returns the edges whose end has not been committed.

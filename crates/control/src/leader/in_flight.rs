@@ -15,7 +15,7 @@ use tables::Tables;
 use super::{context::Context, drops, output::Waiting, roster::Roster, shares::Shares, withheld::Withheld};
 use crate::{InFlightStatus, quiet};
 
-/// A view of the pushes in flight: those handed to a terminal, or a share's member, that is still connected.
+/// A view of the pushes in flight to terminals and shares.
 pub(super) struct InFlightPushes<'a> {
     pub(super) roster: &'a Roster,
     pub(super) handed: &'a mut InFlightDeliveries,
@@ -121,7 +121,7 @@ impl<'a> InFlightPushes<'a> {
         cx.out.settle(items, Waiting::Nothing);
     }
 
-    /// Drops a QoS 0 push for the terminals that are offline or in their quiet hours.
+    /// Drops a QoS 0 push for the terminals that are offline, or whose quiet hours keep it from being sent.
     pub(super) fn settle_offline(
         &self,
         cx: &mut Context,
