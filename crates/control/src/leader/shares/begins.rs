@@ -1,11 +1,11 @@
 //! Ensures, from level 9, that only one member's session can resume the QoS 2 PUBLISH of a share's push
 //! ([MQTT-4.8.2-5]).
 //!
-//! `Begin` is the step with which an edge logs the start of a QoS 2 exchange. It can reach the log after its
-//! connection has ended, and the edge may be lost before it sends `Complete`. So the leader decides who keeps
-//! the push at the time when it proposes the `Begin`. If another member may have the push, the exchange is
-//! recorded as ending without PUBLISH. Otherwise the push is given to no other member until the `Begin` is
-//! applied or has failed. If the member's session has ended by then, apply settles the push as sent.
+//! `Begin` is the step with which an edge logs the start of a QoS 2 exchange. It can arrive after its connection has
+//! ended and the push has gone to another member, and the edge may be lost before it ends the exchange. So the leader
+//! decides who keeps the push when it proposes the `Begin`. If another member may have the push, the exchange is
+//! recorded as ending without PUBLISH. Otherwise the push is given to no other member until the `Begin` is applied or
+//! has failed. If the member's session has ended by then, apply settles the push as sent.
 
 use cluster_proto::{
     Feature, NodeId, PushId, TerminalNo,
@@ -24,8 +24,8 @@ pub(super) struct ProposedBegin {
 }
 
 impl Shares {
-    /// Returns the QoS 2 steps to propose for a batch of receipts. These are the edge's own steps, plus a `Receive`
-    /// after each `Begin` for a pending push that another member may have, which ends that exchange without PUBLISH.
+    /// Returns the QoS 2 steps to propose for a batch of receipts: the edge's own, plus a `Receive` after each `Begin`
+    /// for a pending push that another member may have. The `Receive` ends that exchange without PUBLISH.
     pub(in crate::leader) fn screen_steps(
         &mut self,
         cx: &Context,
@@ -80,8 +80,8 @@ impl Shares {
                 self.begins.remove(&key);
             }
         }
-        // Apply ignores a `Begin` whose connection has lost the session. So check that these members' exchanges in
-        // `found_begun` exist. Otherwise a push would stay with a member that has no exchange for it.
+        // Apply records no exchange for a `Begin` whose connection has lost the session. So check that these members'
+        // exchanges in `found_begun` exist. Otherwise a push would stay with a member that has no exchange for it.
         self.check_found_begun(cx, |member| {
             steps.iter().any(|step| step.no == member && share_begun_in(step).is_some())
         });

@@ -6,7 +6,7 @@
 //! that was written to it. A push that was still on its way to the edge cannot reach the member's next connection: it
 //! arrives before that connection is live.
 //!
-//! Below level 9, or if the leader ends the binding itself, the leader first waits 400 ms for the last receipts.
+//! Below level 9, or after `Unbinder::close_and_unbind`, the leader first waits 400 ms for the last receipts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -181,9 +181,9 @@ impl Shares {
         }
     }
 
-    /// Gives the pushes of a member's previous connection back to their shares when a new connection replaces it. If
-    /// `present` (the session continues), the caller must then `claim` the deliveries that it resumes. Otherwise the
-    /// pushes whose QoS 2 exchange had begun are settled.
+    /// Gives the pushes of a member's previous connection back to their shares, except QoS 2 pushes that must wait for
+    /// its last receipts. If `present` (the session continues), the caller must then `claim` the deliveries that it
+    /// resumes. Otherwise the pushes whose QoS 2 exchange had begun are settled.
     pub(in crate::leader) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
         // Until the last receipts arrive, it is unknown whether these QoS 2 pushes were written, so no other member may
         // get them.
@@ -298,7 +298,7 @@ impl Shares {
         reported: &[HeldForShare],
     ) -> Vec<Deliver> {
         let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
-        // A connection that was not restored is being closed. Below level 9, it may send no receipt for what it has.
+        // `closing` is for connections that were not restored. Below level 9, their pushes may never get a receipt.
         let (reported, closing): (Vec<&HeldForShare>, Vec<&HeldForShare>) =
             reported.iter().partition(|(held, _)| roster.is_bound_at(held.member, node));
         let mut unclaimed: BTreeSet<(PushId, TerminalNo)> =
@@ -529,8 +529,8 @@ impl Shares {
         }
     }
 
-    /// Settles as sent the QoS 2 pushes that a departed member still holds. Its edge has given back the
-    /// unwritten ones, so these were written, and no other member may get them ([MQTT-4.8.2-5]).
+    /// Settles as sent the QoS 2 pushes that a departed member still holds, if `held_pushes_were_written` is set and
+    /// its edge is live. No other member may get a written one ([MQTT-4.8.2-5]).
     ///
     /// This matters only for a non-persistent session on an edge of version 0.2.0 or older. A newer edge
     /// settles such pushes itself, and a persistent session records its exchanges.

@@ -9,7 +9,7 @@
 //! does not take the push from its next member. A member that gives a push back is skipped until its next receipt or
 //! the next tick, at most 200 ms later.
 //!
-//! From level 9 on, small messages travel in bundles, and the edge reports each acknowledgement at once as
+//! From level 9 on, assigned pushes may travel in bundles, and the edge reports each acknowledgement at once as
 //! credit, which frees room in the member's window.
 
 mod begins;
@@ -44,9 +44,9 @@ use super::{
     withheld::Offer,
 };
 
-/// The most reads of the tables for one share after one event. The remaining work continues after the next event.
+/// The most reads of the tables for one share in one call of `serve`. The next call continues the work.
 const READS_PER_EVENT_MAX: usize = 64;
-/// Once this many pushes have been read for one share after one event, no further read starts.
+/// Once one call of `serve` has read this many pushes for a share, it starts no further read for that share.
 const PUSHES_PER_EVENT_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ pub(super) struct Shares {
     leaving: BTreeMap<TerminalNo, members::Leaving>,
     /// The pushes that must not be assigned for now, by push and share. The share itself is recorded as their holder.
     held_for_share: BTreeMap<(PushId, TerminalNo), members::HoldReason>,
-    /// The members that are assigned no pushes, each with the number of its UNSUBSCRIBE requests that are being
+    /// The members that must not be assigned pushes, each with the number of its UNSUBSCRIBE requests that are being
     /// committed.
     paused: BTreeMap<TerminalNo, u32>,
     queues: ShareQueues,
@@ -237,8 +237,8 @@ impl Shares {
         }
     }
 
-    /// Assigns a newly dispatched push to one member of each share in its audience, if a member has room. The edges in
-    /// `kept_by` already have the message.
+    /// Assigns a newly dispatched push to one member of each share in its audience, unless it must wait for room or for
+    /// earlier pushes. The edges in `kept_by` already have the message.
     pub(super) fn dispatch(
         &mut self,
         cx: &mut Context,

@@ -626,8 +626,8 @@ fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
     assert!(w.bound(link).is_some_and(|bound| bound.session_present));
 }
 
-/// Returns a world in which the `OpenSession` that resumes a session with a will is not committed yet, along
-/// with the session's link and filters.
+/// Returns a world in which a Bind with a will resumes a session, and its `OpenSession` is not committed yet. Also
+/// returns the session's link and filters.
 fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });

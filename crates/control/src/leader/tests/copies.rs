@@ -1,4 +1,4 @@
-//! Tests how sessions resume the QoS 2 copies for their Subscription Identifiers.
+//! Tests whether an edge is told the Subscription Identifier of a QoS 2 copy that a session resumes.
 
 use cluster_proto::link::CopyPlace;
 

@@ -184,7 +184,7 @@ fn a_newly_registered_client_keeps_at_most_one_of_two_connections_whichever_edge
                 )
             });
             let case = format!("the newer connection at {second_level:?}, resumed in the order {order:?}");
-            // An older edge cannot be sent the number, so the leader closes even the newer connection there.
+            // An edge of level 8 cannot be sent the number, so the leader closes even the newer connection there.
             let must_reconnect = second_level == Level::V0_3;
             // If the newer connection is closed before the older one is reported, the leader sees no conflict. The
             // older one then stays until the client's next connection takes over.

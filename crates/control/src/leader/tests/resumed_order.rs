@@ -1,4 +1,4 @@
-//! Tests which unrecorded pushes a resumed session gets in front of a QoS 2 delivery.
+//! Tests which unrecorded pushes are sent to a resumed session before a QoS 2 delivery.
 
 use super::{
     quiet_hours::{MORNING_MS, begin_night},
