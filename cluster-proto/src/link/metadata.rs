@@ -16,7 +16,7 @@ pub enum Lookup {
     /// Asks which of the pushes that each terminal displays are recalled or dismissed.
     Shown(Vec<(TerminalNo, Vec<PushId>)>),
     /// Asks for the recalls and dismissals after this position, which is the `upto` of the last reply. The leader
-    /// responds once there is one. For `None`, it responds at once with the current position.
+    /// waits until it has any to report. For `None`, it responds at once with the current position.
     Recalls(Option<u64>),
     /// Commits the languages and time zones that terminals report, if they have changed. An edge has one such request
     /// outstanding at a time, with at most [`LOOKUP_IDS_MAX`] reports.
@@ -26,7 +26,7 @@ pub enum Lookup {
     Values(Vec<(TerminalNo, PushId)>),
 }
 
-/// The response to a [`Lookup`]. It uses the deliver stream, so a recall never overtakes metadata read before it.
+/// The response to a [`Lookup`]. Recalls and metadata share the deliver stream, so neither overtakes the other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum LookupReply {
     /// An entry for each requested id, without metadata if the push is purged.
@@ -52,8 +52,8 @@ pub enum LookupReply {
 /// What a terminal may learn about a push besides its message. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushMetadata {
-    /// The id by which terminals know the push. This is the push's own id, except that a push with a collapse
-    /// key uses its wave's id if it was released later than it was accepted.
+    /// The id by which terminals know the push. This is the push's own id, except that from level 9 a push with a
+    /// collapse key uses its wave's id if it was released later than it was accepted.
     pub id: PushId,
     /// When the push was released or, if the tables have no release time, when it was accepted.
     pub time_ms: u64,

@@ -15,7 +15,7 @@
 //!   │── publish:  Publish{seq} ──────────────────────────────────►│  a push, a retained message, a PUBREL
 //!   │◄──────────  Published{seq}: fsynced on a quorum             │  (I1)
 //!   │── payload:  Fetch{push} / ◄── Payload                       │
-//!   │◄─ transient: QoS 0 messages, both ways ────────────────────►│
+//!   │── transient: QoS 0 messages ───────────────────────────────►│  both ways below level 8
 //! ```
 //!
 //! Each purpose has its own stream, so that one cannot block another. The edge opens all streams except `deliver`, and
@@ -25,10 +25,10 @@
 //!
 //! # Lanes
 //!
-//! An edge numbers the commands that it wants committed (publishes, receipts and session changes) per lane, without
-//! gaps and from 1 in every incarnation. It keeps each command until the leader responds, and resends the remaining
-//! ones in order after a new `Welcome`. Apply stores the last sequence number of each edge and lane, so a command that
-//! is proposed twice around a leader change takes effect once (I13).
+//! An edge numbers its commands (publishes, receipts and subscription changes) per lane, without gaps and from 1 in
+//! every incarnation. It keeps each command until the leader responds, and resends the remaining ones in order after a
+//! new `Welcome`. Apply stores the last sequence number of each edge and lane, so a command that is proposed twice
+//! around a leader change takes effect once (I13).
 
 mod control;
 mod deliver;
@@ -69,8 +69,8 @@ pub enum StreamHeader {
     Transient,
     /// Unidirectional, opened by the leader: [`Deliver`].
     Deliver,
-    /// Unidirectional, from level 8, instead of all other streams: asks for the id of the control node's cluster. The
-    /// response is a stream with the same header and one `Option<ClusterId>`.
+    /// Unidirectional, from level 8: asks for the id of the control node's cluster, on a connection that opens no link.
+    /// The response is a stream with the same header and one `Option<ClusterId>`.
     Cluster,
 }
 

@@ -87,7 +87,7 @@ pub struct RetainedAsk {
     pub app: AppId,
     /// A valid filter that is not shared.
     pub filter: String,
-    /// Omits the messages that a push stored after the command with this number: the subscription receives that push.
+    /// Omits the messages of pushes accepted after the command with this number: the subscription gets those pushes.
     /// The number comes from [`SessionReplyBody::Changed`], or is `u64::MAX` for all messages stored so far.
     pub upto: u64,
     /// The page starts after this topic; `None` for the first page.
@@ -110,9 +110,9 @@ impl RetainedRest {
     /// Creates an entry that lists exceptions to a subscription's position. It must follow the entry with
     /// that position. Needs level 9.
     ///
-    /// Normally, the topics up to the position's `after` are sent and the later ones are not. For `topics`,
-    /// the opposite holds: one up to the position must still be sent, and a later one must not, because its
-    /// QoS 2 exchange has begun. If there is no position, all of `topics` must still be sent.
+    /// Normally, the topics up to the position's `after` have been sent, and the later ones remain. For `topics`, the
+    /// opposite holds: a topic up to the position must still be sent, and a later topic must not, because its QoS 2
+    /// exchange has begun. If there is no position, all of `topics` must still be sent.
     ///
     /// The entry has the same layout as a position. U+0000, which no filter or topic contains, is appended to
     /// `filter` and separates the topics in `after`. An older edge finds no subscription with such a filter,
@@ -326,7 +326,7 @@ pub enum SessionReplyBody {
         /// If set, more messages may exist, and the next page starts after this topic.
         next: Option<String>,
     },
-    /// Not a complete reply: additional subscriptions for the [`Self::Bound`] that follows immediately. Needs
+    /// Not a complete reply: additional subscriptions for the next [`Self::Bound`] or `Rebound`. Needs
     /// [`crate::Level::V0_2`].
     Subscriptions(Vec<Subscription>),
     /// The reply to [`SessionRequestBody::Login`].
@@ -443,12 +443,12 @@ pub enum RefuseReason {
     NotAuthorized,
     /// A limit is reached, or the leader refuses all new pushes, as when its disk is nearly full.
     Quota,
-    /// The requesting connection has been replaced, or no longer has its binding or session.
+    /// The connection has been replaced or has lost its binding or session, or a message's predecessor was refused.
     Stale,
     /// A temporary failure, such as a command that could not be committed.
     Unavailable,
-    /// The client presented a genuine credential that is revoked. Needs [`crate::Level::V0_3`].
+    /// The client's credential or login is genuine, but revoked. Needs [`crate::Level::V0_3`].
     Revoked,
-    /// The client presented a genuine credential whose terminal or app is deleted. Needs [`crate::Level::V0_3`].
+    /// The client's credential or login is genuine, but its terminal or app is deleted. Needs [`crate::Level::V0_3`].
     Deleted,
 }

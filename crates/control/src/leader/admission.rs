@@ -21,8 +21,8 @@ use super::{
     roster::Roster,
 };
 
-/// Responds to an edge's login request, at once or after a commit. If the login changes its terminal's user, or
-/// registers a client that has a session, `begin_change` is called to list the terminal's pushes in flight.
+/// Responds to an edge's login request, at once or after a commit. `begin_change` lists a terminal's pushes in
+/// flight, for a login that changes the terminal's user or may end its session by registering it.
 pub(super) fn ask(
     cx: &mut Context,
     roster: &Roster,
@@ -87,8 +87,8 @@ fn is_of_another(tables: &Tables, login: &Login) -> bool {
     login.claimant.take(row.as_ref().map(|row| &row.owner)).is_none()
 }
 
-/// Admits a login unless its terminal belongs to another owner. If the login changes the terminal's owner, attributes
-/// or registration, that is committed first.
+/// Admits a login unless its terminal belongs to another owner. Any update of the terminal's owner, attributes or
+/// registration is committed first.
 fn check_owner(
     cx: &mut Context,
     roster: &Roster,
@@ -116,8 +116,8 @@ fn check_owner(
     if is_recorded && before == after && (before.is_some() || login.registration == Registration::Keep) {
         return admit(cx, &admission);
     }
-    // Without login steps, this login is by client certificate. No user can then claim the terminal's id, so
-    // its owner need not be recorded.
+    // If no steps are configured, this login is by client certificate, and no user can claim the terminal's id.
+    // So its owner need not be recorded.
     if login.registration == Registration::Keep && cx.tables.logins().steps.is_empty() {
         return admit(cx, &admission);
     }
@@ -169,7 +169,7 @@ fn reply(cx: &mut Context, link: LinkId, request: u64, answer: LoginAnswer) {
     cx.out.reply(link, request, SessionReplyBody::Login(Box::new(answer)));
 }
 
-/// Returns the temporary number of the session that registering this client would end.
+/// Returns the client's temporary number, from level 9. Registering the client ends any session under that number.
 fn ended_by_registration(tables: &Tables, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
     tables.terminal_no(app, id).filter(|no| !no.is_registered() && tables.has(Feature::LiveRegistration))
 }

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //!  Bind ─► the old connection's end logged, if that decides a will or a QoS 2 message
-//!       ─► take over the old binding (Unbind ─► Unbound, bounded)
+//!       ─► take over the old binding (Unbind ─► Unbound, with a timeout)
 //!       ─► receipts of both edges applied (so that acknowledged pushes are not resent)
-//!       ─► OpenSession committed, where the session changes
+//!       ─► OpenSession committed, if the session changes
 //!       ─► for a large session, its subscriptions listed and OpenSession committed again
 //!       ─► Bound (new epoch)
 //! ```
@@ -176,8 +176,8 @@ impl Binder<'_> {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
     }
 
-    /// Takes over a connection on an edge other than `by` that has no binding, but whose last logged event is its
-    /// connect. That happens if its edge has not resumed since a leader change, or its end is not committed yet.
+    /// Takes over a connection that has no binding although its last logged event is its connect, unless it is on the
+    /// edge `by`. Such a connection's edge has not resumed since a leader change, or its end is not committed yet.
     ///
     /// Returns the binding whose end the Bind must wait for, if any, so that the old connection's events precede the
     /// new one's.
@@ -235,7 +235,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Opens the session of a Bind whose wait for the edges has ended.
+    /// Continues a Bind whose wait for the edges has ended. Proposes `OpenSession` if that is needed.
     fn open(&mut self, key: &Key, no: Option<TerminalNo>) {
         let Some(job) = self.queue.get(key) else { return };
         let Some((_, edge)) = self.roster.edges.on(job.bind_request.link) else {
@@ -454,8 +454,8 @@ impl Binder<'_> {
         {
             self.shares.member_rebound(self.cx, temporary, false);
         }
-        // Reset the share memberships even if this connection has no session: if it creates one later, the
-        // client gets the same temporary number as before.
+        // Tell the shares even if this connection has no session: if it creates one later, the client may get
+        // the same temporary number as before.
         if let Some(no) = numbered {
             self.shares.member_rebound(self.cx, no, opened.present);
         }
@@ -547,7 +547,7 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
     Leftovers { retained: tables.retained_left(no), marked }
 }
 
-/// Refuses a connection. If its session was already opened, detaches it as if the connection had ended at once.
+/// Refuses a connection. If its session was already opened, detaches the session and discards the will.
 fn refuse_bind(
     out: &mut Output,
     bind_request: &BindRequest,
