@@ -5,7 +5,7 @@
 //! [`super::events`] apply these rules:
 //!
 //! - If a connection ends while its messages are uncommitted, both frames wait for the commit of its disconnect
-//!   event or, if there is none, of a `Mark` (an empty command behind those messages).
+//!   event. From level 8, a `Mark` (an empty command behind those messages) stands in if there is no such event.
 //! - If the leader orders the close of a connection that has already ended, `Unbound` waits for the response to
 //!   that connection's `Unbind`, which decides what happens to the will and the session. Otherwise `Unbound`
 //!   could arrive first, because it travels on another stream.

@@ -1,12 +1,12 @@
 //! Sends connects and disconnects as events, for apps that have enabled them. They share the publish lane with the
 //! messages of terminals, and are queued even if the lane is full.
 //!
-//! The hub holds a connection's Unbind until its disconnect event is committed. So the terminal's next connection,
-//! on any edge, is ordered after everything that this connection sent. If the terminal reconnects to this edge,
-//! [`Events::admit`] may release the Unbind earlier.
+//! The hub holds a connection's Unbind until its disconnect event is committed, so that the Unbind cannot overtake
+//! that event or the connection's messages. If the terminal reconnects to this edge, [`Events::admit`] may release the
+//! Unbind earlier.
 //!
-//! A connection that ends while its messages are still in transit needs the same order, even without events. The hub
-//! then sends a `Mark`, a command that does nothing, and waits for its commit.
+//! A connection without a disconnect event may also end while its messages are in transit. From level 8, the hub then
+//! sends a `Mark`, a command that does nothing, and holds the Unbind until the `Mark` is committed.
 
 use std::collections::{HashMap, hash_map::Entry};
 

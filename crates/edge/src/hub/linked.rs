@@ -180,8 +180,8 @@ impl Linked {
         cx.ports.push_all(|| ToShard::LinkLost);
     }
 
-    /// Forgets the bindings and requests of the old incarnation, and starts the new one. All connections must be
-    /// closed.
+    /// Forgets the bindings and requests of the old incarnation, and starts the new one. Call this only once all
+    /// connections are closed.
     pub(super) fn reincarnate(&mut self, cx: &Context, incarnation: Incarnation) {
         self.ending = None;
         self.bindings.clear();
@@ -199,8 +199,8 @@ impl Linked {
         self.credits = Credits::default();
         self.retained = RetainedAsks::default();
         self.inbox = InboxRequests::default();
-        // Forget which events the apps have selected. A restored cluster that never had any sends no frame
-        // that would clear them.
+        // Forget which events the apps have enabled. If the cluster was restored to a state in which no app had ever
+        // enabled events, its leader sends no `Events` frame to replace these choices.
         self.link.shared.set_choices(Default::default());
         self.link.machine.start_incarnation(cx.now_ms, incarnation);
     }

@@ -6,8 +6,7 @@
 //! ```
 //!
 //! [`run`] drives the hub with tokio, and [`crate::stepped`] drives it one step at a time. The hub never waits for a
-//! shard or a stream: every queue has a bound, and a rule for what happens when it is full (see [`ports`] and
-//! [`net::link`]).
+//! shard or a stream. See [`ports`] and [`net::link`] for what bounds their queues.
 //!
 //! [`Hub`] owns the state of the whole edge: [`settings`], readiness, [`leaving`], shutdown and the [`sys`] topics.
 //! [`Linked`] has the link, the bindings and the requests to the leader.
@@ -222,13 +221,13 @@ impl Hub {
         self.linked.link.machine.state()
     }
 
-    /// Returns how many items of each kind wait for the leader.
+    /// Returns how many items of each kind wait for the leader, and how many publishers are delayed.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (&'static str, usize)> + use<> {
         self.linked.waiting().into_iter().chain([("delayed publishers", self.cx.delays.len())])
     }
 
-    /// Sends the bridges' counters and states to the leader. Empty lists are not sent, because an older leader may not
-    /// know these frames.
+    /// Sends the bridges' counters and states to the leader, if `Link::is_welcome`. Empty lists are not sent, because a
+    /// leader that has assigned no bridges may be too old to know these frames.
     pub(crate) fn report_bridges(&mut self, reports: Vec<BridgeReport>, states: Vec<BridgeState>) {
         let link = &self.linked.link;
         if link.is_welcome() && !reports.is_empty() {
@@ -469,7 +468,7 @@ impl Hub {
             }
             LeaderControl::Drained(is_drained) => {
                 self.leaving.set_drained(cx, is_drained, self.linked.bindings.len());
-                // Advance at once, so that a drained edge already refuses terminals when the link becomes live.
+                // Advance at once, so that an edge that starts drained refuses terminals before its link is live.
                 self.advance_leaving();
             }
             LeaderControl::SendAway(order) => leaving::send_away(cx, order),

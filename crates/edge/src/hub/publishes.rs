@@ -28,8 +28,8 @@ use crate::{
     metrics as names,
 };
 
-/// The maximum number of uncommitted publishes. Beyond it, a PUBLISH that needs the log is refused with Quota
-/// Exceeded, or dropped if it has QoS 0.
+/// While this many publishes are uncommitted, a PUBLISH that needs the log is refused with Quota Exceeded,
+/// or dropped if it has QoS 0.
 pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
 /// Like `PUBLISHES_MAX`, in bytes.
 const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
@@ -80,7 +80,7 @@ enum PendingKind {
     RenewWill,
 }
 
-/// The session requests that wait for the messages of a bundle.
+/// The connection and request number of each message or PUBREL in a bundle.
 #[derive(Debug)]
 struct BundleRequesters {
     all: Vec<Requester>,

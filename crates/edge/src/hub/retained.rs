@@ -46,9 +46,9 @@ impl RetainedAsks {
         self.waiting.push_back(Waiting { conn, request, terminal, ask });
     }
 
-    /// Sends the waiting requests. Must be called after the changes of filters are sent. Otherwise a message
-    /// that is retained just after the leader has read a page would be neither in the page nor relayed to
-    /// this edge.
+    /// Sends waiting requests until `UNDER_WAY_MAX` are outstanding. Must be called after the changes of filters are
+    /// sent. Otherwise a message that is retained just after the leader has read a page would be neither in the page
+    /// nor relayed to this edge.
     pub(super) fn send(&mut self, cx: &mut Context, link: &mut EdgeLink, bindings: &Bindings) {
         while self.under_way.len() < UNDER_WAY_MAX {
             let Some(Waiting { conn, request, terminal, ask }) = self.waiting.pop_front() else {

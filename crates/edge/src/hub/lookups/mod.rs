@@ -1,5 +1,5 @@
-//! Sends lookups to the leader on behalf of clients: for metadata of pushes, recalls and template values, and to store
-//! profile changes. An edge whose clients use none of these sends nothing.
+//! Sends lookups to the leader on behalf of clients. Lookups read recalls, template values and the metadata of pushes,
+//! and store profile changes. An edge whose clients use none of these sends nothing.
 //!
 //! Metadata is not cached, because it also says whether the push has been recalled. The edge remembers across
 //! links how far it has read the recalls, so that terminals that stay connected miss none.
@@ -23,7 +23,7 @@ use self::{
 use super::{bindings::Bindings, context::Context, link::Link};
 use crate::messages::{ShownPushIds, ToShard};
 
-/// The maximum number of unanswered lookups of each kind. It is low, because the leader's actor serves them itself.
+/// The limit on unanswered `Metadata`, `Shown` or `Values` lookups, per kind. Low, because they occupy the leader.
 const UNDER_WAY_MAX: usize = 4;
 
 #[derive(Debug, Default)]
