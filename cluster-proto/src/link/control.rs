@@ -30,7 +30,7 @@ pub enum EdgeControl {
     Filters(FilterDelta),
     /// Part of the resume: the pushes handed to this edge whose receipts are not committed yet, whether they
     /// are queued, written or in the outbox. A share's push that the edge has [given
-    /// back](crate::Outcome::Returned) is left out. The leader delivers any other owed push again.
+    /// back](crate::Outcome::Returned) is left out. The leader delivers again any owed push that the resume omits.
     InFlight(Vec<(PushId, TerminalSet)>),
     /// Part of the resume: like [`Self::InFlight`], for the pushes that members hold for their shares.
     SharedInFlight(Vec<SharedInFlight>),
@@ -90,12 +90,12 @@ pub enum EdgeControl {
     /// [`NodeAddresses::mqtt`]. Sent after every change, and before the resume if any listener is out of
     /// service. Needs [`Level::V0_4`].
     Served(Vec<(ListenerKind, bool)>),
-    /// The response to [`LeaderControl::PublicTls`]. Sent after every change, and repeated after `Welcome`. Needs
-    /// [`Level::V0_4`].
+    /// Which parts of [`LeaderControl::PublicTls`] the edge serves. Sent when this changes, and repeated after
+    /// `Welcome`. Needs [`Level::V0_4`].
     PublicTls(PublicTlsReport),
 }
 
-/// The pushes that no longer take up room in the window of a share's member, because they have an outcome.
+/// The pushes that no longer take up room in the window of a share's member, because they have a final outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credit {
     pub member: TerminalNo,
@@ -222,14 +222,14 @@ pub enum LeaderControl {
     Drained(bool),
     /// Instructs the edge to disconnect and redirect some terminals. Needs [`Level::V0_2`].
     SendAway(SendAway),
-    /// Tells an edge that is shutting down that any other edges are shutting down too, so that pacing its disconnects
-    /// would not help. Needs [`Level::V0_2`].
+    /// Tells an edge that is shutting down that no other edge will keep running, so pacing its disconnects would not
+    /// help. Needs [`Level::V0_2`].
     Alone,
     /// All revocations of API tokens, which replace the edge's previous list. On a new link it precedes [`Self::Keys`],
     /// and is omitted if there are none. Needs [`Level::V0_2`].
     RevokedTokens(Vec<Revocation>),
-    /// The login configuration, and the ids and names of all apps. On a new link it precedes [`Self::Keys`], unless
-    /// logins were never configured. It is also sent after every change, unless the link supports
+    /// The login configuration, and the ids and names of all apps. On a new link it precedes [`Self::Keys`], and is
+    /// omitted if logins were never configured. It is also sent after every change, unless the link supports
     /// [`super::Deliver::Logins`]. Needs [`Level::V0_2`].
     Logins(Box<Logins>, Vec<(AppId, String)>),
     /// The current [`crate::login::LoginCounts::voided`]. Sent with the first login configuration on a link, and
@@ -255,10 +255,9 @@ pub enum LeaderControl {
     /// Like [`super::Deliver::Withdraw`], for pushes in the resume whose withdrawal the edge may have missed.
     /// Precedes [`Self::Resumed`], so that the edge cannot write them first. Needs [`Level::V0_3`].
     Withdrawn(Vec<(PushId, TerminalSet)>),
-    /// A terminal of the default app has been signed out, which revokes what was issued to it earlier. The
-    /// edge must therefore have the leader check the date of each client certificate, with
-    /// [`crate::login::LoginAsk::AdmitLogin`]. On a new link this precedes [`Self::Keys`]. Needs
-    /// [`Level::V0_3`].
+    /// A terminal of the default app has been signed out. Terminals that log in by client certificate belong to that
+    /// app, so the edge must have the leader check each such login, with [`crate::login::LoginAsk::AdmitLogin`]. On a
+    /// new link this precedes [`Self::Keys`]. Needs [`Level::V0_3`].
     HasSignOuts,
     /// Replaces [`Self::Welcome`] if the leader already knew the incarnation. A new process of an edge thus
     /// notices that an earlier process has used the same incarnation. Needs [`Level::V0_4`].
@@ -323,8 +322,8 @@ pub struct SharedInFlight {
 /// A push that a member holds, with the number of its assignment if the leader sent one.
 pub type HeldForShare = (SharedInFlight, Option<Assignment>);
 
-/// A QoS 1 PUBLISH that was written but not acknowledged when its connection ended. It is resent with the same packet
-/// id ([MQTT-4.4.0-1]).
+/// A QoS 1 PUBLISH that was written but not acknowledged when its connection ended. If the session resumes, it is
+/// resent with the same packet id ([MQTT-4.4.0-1]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unacknowledged {
     pub packet_id: u16,

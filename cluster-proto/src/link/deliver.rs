@@ -323,8 +323,8 @@ pub struct Owed {
     pub no: TerminalNo,
     /// The binding's epoch. A page for an older binding is ignored.
     pub epoch: Epoch,
-    /// The pushes: urgent ones first, and each priority in dispatch order. So once a page has an ordinary push, all
-    /// urgent pushes up to this point have been sent.
+    /// The pushes: urgent ones first, and each priority in dispatch order. If a page has an ordinary push, the terminal
+    /// has no urgent push left to pull at this point in the stream.
     pub pushes: Vec<OwedPush>,
     /// Whether the terminal is live from this point in the stream, with no gap before the next `Push`. Otherwise the
     /// edge pulls again when it has room.

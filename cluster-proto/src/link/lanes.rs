@@ -448,8 +448,8 @@ pub struct Transient {
     pub body: Bytes,
 }
 
-/// The position of a QoS 0 message relative to pushes. Both fields are 0 until one of the publishing connection's
-/// QoS 0 messages has gone through the log.
+/// The position of a QoS 0 message relative to pushes. Both fields are 0 until the publishing connection has sent a
+/// QoS 0 message in the publish lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// The message counts as published after this push. A subscription that was committed before this push

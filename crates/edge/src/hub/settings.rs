@@ -1,8 +1,8 @@
 //! Applies the cluster's settings to the edge, and reports the node's own settings to the leader.
 //!
-//! On a new link, the settings arrive before Welcome and take effect with it. They are thus in force before
-//! the keys and login policy arrive, without which the edge admits no terminal. If the edge rejects the
-//! Welcome, for example that of a deposed leader, the settings do not take effect.
+//! On a new link, the settings arrive before Welcome and take effect with it. The keys and the login policy, which the
+//! edge needs to admit terminals, arrive after Welcome. If the edge rejects the Welcome, for example that of a deposed
+//! leader, the settings do not take effect.
 
 use std::{mem, sync::Arc};
 
@@ -55,7 +55,7 @@ impl Settings {
         self.report(cx, link);
     }
 
-    /// Sends the node's own settings, unless this leader has them.
+    /// Sends the node's own settings once after each Welcome, and again when they have changed.
     pub(super) fn report(&mut self, cx: &mut Context, link: &Link) {
         if let Some(own) = self.own.as_mut().filter(|own| own.has_changed().unwrap_or(false))
             && link.is_welcome()
