@@ -1,7 +1,7 @@
 //! Hints, which notify the leader of what apply has done.
 //!
 //! The tables are authoritative, so losing the hint for a stored push only costs a rescan (I7). Push ids are
-//! consecutive, so a gap between [`Effect::Accepted`] hints shows what to read from the tables. A rescan
+//! consecutive, so a gap in the ids that the hints carry shows what to read from the tables. A rescan
 //! cannot find messages that are not stored, so the queue reserves extra room for their hints.
 
 use std::sync::Arc;
@@ -114,7 +114,7 @@ pub struct AcceptedPush {
     /// When the push was accepted. `None` for a wave, whose planned delay must not count as latency.
     pub accepted_at_ms: Option<LeaderMs>,
     pub message: Arc<Message>,
-    /// The terminals that were pending when this value was built.
+    /// The terminals to dispatch to. They were pending when this value was built.
     pub pending: TerminalSet,
     /// `pending` is known to be the whole audience: no terminal is in another wave or has a final state already.
     pub is_whole_audience: bool,

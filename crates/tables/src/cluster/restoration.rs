@@ -92,8 +92,8 @@ pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     }
 }
 
-/// Makes the fallback deadlines restart at the first entry that has a time: the current one, unless it is blank. They
-/// cannot restart at once, because log time is still that of the last entry before the outage.
+/// Makes the fallback deadlines restart at the first entry with commands, which may be the current one. Until apply
+/// has taken that entry's time, log time is still that of the last entry before the outage.
 pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = true;

@@ -7,7 +7,7 @@ use cluster_proto::{Feature, audit::Act};
 
 use crate::storage::{error::StoreError, keys, txn::Txn};
 
-/// If the action changes a kind of settings, stores the number of the current command as that kind's revision.
+/// From level 9, stores the number of the current command as the revision of the settings that `act` changes, if any.
 pub(crate) fn note(txn: &mut Txn<'_>, act: &Act) {
     if let Some(settings) = act.settings().filter(|_| txn.has(Feature::ConfigurationFiles)) {
         let revision = txn.head.commands;

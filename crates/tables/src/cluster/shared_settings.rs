@@ -11,8 +11,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Returns the settings that are set for the whole cluster, from memory. The result is the same `Arc` until they
-    /// change.
+    /// Returns the settings that are set for the whole cluster, from memory. Every change replaces the `Arc`.
     pub fn shared_settings(&self) -> Arc<SharedSettings> {
         self.view().shared_settings.clone()
     }

@@ -91,7 +91,7 @@ pub(crate) fn of_rehearsals(tables: &impl Read) -> Result<Vec<String>, StoreErro
     Ok(all.map(|key| key.kid).filter(|kid| kid.starts_with(REHEARSAL_KEY_PREFIX)).collect())
 }
 
-/// Returns the ids of the replaced keys whose tokens and credentials have all expired.
+/// Returns the ids of the replaced keys that are due to be removed.
 pub(super) fn expired(tables: &impl Read, now_ms: u64) -> Result<Vec<String>, StoreError> {
     let is_over = |key: &KeyRecord| key.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms);
     Ok(records(tables)?.into_iter().filter(is_over).map(|key| key.kid).collect())

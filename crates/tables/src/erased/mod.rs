@@ -120,7 +120,7 @@ impl Erased {
         }
     }
 
-    /// Removes the erased users from a push's audience, and returns whether it had any.
+    /// Removes the aliases of erased users from a push's audience, and returns whether it had any.
     pub(crate) fn remove_from(
         self,
         tables: &impl Read,

@@ -17,11 +17,10 @@ use crate::{
     },
 };
 
-/// From level 8, an app's choice of up to this many bytes is accepted even if all choices together exceed
-/// `CHOICES_LEN_MAX`.
+/// From level 8, an app's choice of up to this many bytes may take the total size of all choices beyond
+/// `CHOICES_LEN_MAX`, up to `WITH_OWN_LEN_MAX`.
 const OWN_LEN: usize = 2 * 1024;
-/// The size limit of all apps' choices together, for a choice that is accepted because of `OWN_LEN`. It leaves room for
-/// that many bytes for each of 2,048 apps, and fits into one frame.
+/// Leaves room beyond `CHOICES_LEN_MAX` for `OWN_LEN` bytes for each of 2,048 apps, and still fits into one frame.
 const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {

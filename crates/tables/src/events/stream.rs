@@ -125,7 +125,7 @@ fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Resul
     let lost = gap_before_next(tables, app, after)?;
     let upto = after.max(removed).max(lost.map_or(0, |gap| gap.event));
     let mut page = EventPage { has_missed: after < upto, lost, upto, ..EventPage::default() };
-    // A page ends before a gap, and the next one reports it.
+    // A page ends before a gap, and the next page reports that gap.
     let next_gap = gaps(tables)?.into_iter().map(|gap| gap.event).find(|gap| *gap > upto);
     let (mut len, erased) = (0, Erased::of(tables, app)?);
     if page.upto < last {

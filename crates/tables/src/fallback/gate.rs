@@ -24,7 +24,7 @@ impl Tables {
         self.query(|view| of(view, app))
     }
 
-    /// Returns the settings, budget and pause of every app that has changed them.
+    /// Returns the stored gates. An app that is not listed has the default gate.
     pub fn fallback_gates(&self) -> Vec<(AppId, GateRow)> {
         self.query(|view| {
             let mut all = Vec::new();

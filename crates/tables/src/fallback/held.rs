@@ -1,8 +1,8 @@
 //! Holds the unfinished fallbacks after a restore or a loss of data, until an operator decides on them.
 //!
 //! The lost entries may have contained receipts, recalls and posts to the webhook. A terminal cannot repeat a
-//! lost receipt while it is offline or after the push has expired, so the fallback might hand it over
-//! needlessly.
+//! lost receipt while it is offline or after the push has expired, so the fallback might hand over a terminal that
+//! already has the push.
 //!
 //! The deadlines of a held fallback are still processed, but a deadline that would hand a terminal over is
 //! set aside. Items that are not known to be posted leave the stream, and get a new deadline.
@@ -143,9 +143,8 @@ pub(crate) fn step(txn: &mut Txn<'_>, upto: PushId, cursor: &Key) -> Result<Rest
     Ok(rest)
 }
 
-/// Returns the push if the lost entries may have changed its fallback. That is so if it has an open deadline
-/// or an unposted batch, or if its release may have continued. A release that is not due yet cannot have
-/// continued.
+/// Returns the push if the lost entries may have changed its fallback. That is so if it has an open deadline, an
+/// unposted batch, or a release that is due or held, which those entries may have continued.
 fn unfinished(txn: &Txn<'_>, push: PushId) -> Result<Option<PushSets>, StoreError> {
     let Some((push, row)) = stream::open(txn, push)? else { return Ok(None) };
     let may_have_continued = push.row.release.is_some_and(|release| match release.phase {
@@ -194,8 +193,8 @@ pub(super) fn set_aside(
     Ok(is_held)
 }
 
-/// Stops holding a push's fallback if its release is done, because the operator then has nothing left to
-/// decide. Must be called when the push has no open deadline left.
+/// Stops holding a push's fallback if nothing is left to release, because the operator then has nothing to decide.
+/// Must be called when the push has no open deadline left.
 pub(super) fn end_if_released(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if is_released(push) && is_held(txn, push)? {
         txn.delete(keys::held_fallback(push.row.app, push.id));

@@ -52,8 +52,8 @@ impl Tables {
         )
     }
 
-    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these arguments needs. If `apps` is
-    /// empty, uses the apps with the earliest deadlines.
+    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these arguments may need. If `apps`
+    /// is empty, uses the apps with the earliest deadlines.
     pub fn zones_of_deadlines(&self, apps: &[AppId], due_before_ms: u64, limit: u32) -> BTreeSet<String> {
         if !self.has_quiet_hours() {
             return BTreeSet::new();
