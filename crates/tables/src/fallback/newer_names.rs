@@ -22,7 +22,7 @@ const PUSH_COST: u64 = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Examined {
-    /// The stand-in numbers and names of the users for whom no newer push replaces this one.
+    /// The stand-in numbers and names of the users for whom no newer push replaces the push given to `examine`.
     pub(super) names: Vec<(u32, String)>,
     /// The first stand-in number that was not examined, because the limit was reached.
     pub(super) next: Option<u32>,
@@ -67,7 +67,7 @@ pub(super) fn examine(
 }
 
 /// Returns whether a push that waited for a device needs no fallback, because a newer push has replaced it.
-/// That is so if it was replaced before its release was due, or by a push that its user is sure to get.
+/// That is so if it was replaced before its release was due, or if `is_for_same_users` holds for the two pushes.
 fn is_replaced_while_waiting(txn: &Txn<'_>, push: &PushSets) -> Result<bool, StoreError> {
     let Some(id) = push.row.replaced_by.filter(|_| push.row.audience_len == 0) else { return Ok(false) };
     // Being replaced settled the push, so `settled_at_ms` is the time of the replacement.

@@ -31,7 +31,7 @@ use crate::{
 /// that back off for up to 30 s. The maximum equals `CATCH_UP_MINUTES`, the least time that a terminal gets to receive
 /// a push after its quiet hours.
 const DEFAULT_WAIT_MS: RangeInclusive<u64> = 60_000..=300_000;
-/// The most times that outages and lost edges may postpone a terminal's deadline.
+/// The most times in a row that outages and lost edges may postpone a terminal's deadline.
 const WAITS_MAX: u64 = 5;
 /// The terminals of one block that lose their edge within one interval of this length share a row.
 const INTERVAL_MS: u64 = 10_000;

@@ -22,7 +22,7 @@ use crate::{
 /// After its quiet hours, a terminal gets the fallback's `after_ms` to receive the push, but at least
 /// `CATCH_UP_MINUTES` and at most this many minutes. Apply depends on this.
 const WAIT_MAX_MINUTES: u64 = 60;
-/// The longest time for which the quiet hours of a user's other devices postpone a hand-over. Without a
+/// Once a hand-over is this long overdue, the quiet hours of the user's other devices no longer postpone it. Without a
 /// limit, several devices' quiet hours could together cover the whole day. Apply depends on this.
 const OTHER_DEVICES_MAX_MS: u64 = 24 * 60 * MINUTE_MS;
 

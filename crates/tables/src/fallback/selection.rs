@@ -45,8 +45,8 @@ impl Selection<'_> {
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
-    /// Returns whether a push without waves has had a deadline besides the one for terminals over their quota. Such a
-    /// deadline is for named users, or for a missed time zone: one that was skipped or expired before its release.
+    /// Returns whether the push has had a deadline besides the one for terminals over their quota. Before the first
+    /// wave, such a deadline is for named users, or for a time zone in which the push was skipped or has expired.
     fn has_missed_zones(&self) -> bool {
         self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }
@@ -87,8 +87,8 @@ impl Selection<'_> {
         self.contactable(tables, terminals - self.reached_anywhere(tables, terminals)?)
     }
 
-    /// Returns those of `terminals` that still exist, have the same user, have not opted out, and have not
-    /// been replaced by another terminal ([`Self::is_replaced`]).
+    /// Returns those of `terminals` that still exist, have the same user, and have not been replaced by another
+    /// terminal ([`Self::is_replaced`]). Omits those that have opted out, unless the push ignores opt-outs.
     fn contactable(
         &self,
         tables: &impl Read,
@@ -128,8 +128,8 @@ impl Selection<'_> {
             let mut covered = enough::in_audience(tables, self.push, &next)?;
             match (&terminal.attributes.alias, &row.attributes.alias) {
                 (Some(user), Some(other)) if user != other => continue,
-                // The new terminal has no alias, so its hand-over would not name the user. It counts only if the push
-                // has reached it.
+                // The new terminal has no alias, so its hand-over would not name the user. Being in the audience is
+                // therefore not enough: the push must have reached it.
                 (Some(_), None) => covered = self.reached(tables, &covered)?,
                 _ => {}
             }

@@ -175,9 +175,9 @@ impl Users {
     }
 
     /// Moves a user's candidates to a later deadline if the push has not had time to reach all of the user's devices.
-    /// That is so if the release has yet to reach one of the devices or the user's time zone, or has done so less than
-    /// the fallback's `after_ms` ago. Usually the deadline of that device's own wave hands the user over first. The
-    /// caller must store `row`.
+    /// Each device gets the fallback's `after_ms` from the release of its wave. A candidate that is a name also waits
+    /// while the push is held and, for a push at a local time, until `after_ms` after that time in the user's zone.
+    /// The caller must store `row`.
     pub(super) fn postpone_until_released(
         &self,
         txn: &mut Txn<'_>,

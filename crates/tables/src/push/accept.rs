@@ -264,7 +264,7 @@ pub(super) fn remember(txn: &mut Txn<'_>, app: AppId, call: &IdempotencyKey, pus
     txn.insert(keys::idempotency(app, &call.key), &first);
 }
 
-/// Must be called after a push id was assigned but nothing was stored under it. Keeps `oldest_push` from
+/// Must be called if nothing is stored under the push id that was just assigned. Keeps `oldest_push` from
 /// pointing at that id. Returns the pending terminals, of which there are none.
 pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     if txn.head.oldest_push == txn.head.last_push {
