@@ -82,7 +82,7 @@ fn replay(store: &Store, slice: usize, cache_bytes: usize) -> (Vec<u128>, BTreeS
     (digests, WAYS.take())
 }
 
-/// Logs broad pushes that most terminals acknowledge at once, and repeated, conflicting receipts from slow ones.
+/// Logs broad pushes, and repeated, conflicting receipts for them from slow terminals.
 fn sequence(seed: u64) -> Store {
     let (mut store, mut rng) = (Store::new(), StdRng::seed_from_u64(seed));
     store.register(REGISTERED);

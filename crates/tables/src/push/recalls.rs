@@ -36,8 +36,8 @@ impl Tables {
         self.query_push(push, is_recalled).unwrap_or(false)
     }
 
-    /// Returns the recall or dismissal of a push, if the push had been released to this terminal. The dismissal of a
-    /// newer push with its collapse key counts too.
+    /// Returns the recall or dismissal of a push, if the push had been released to this terminal. A sent or delivered
+    /// push also counts as dismissed if a newer push with its collapse key was dismissed.
     pub fn recall_for(&self, push: PushId, no: TerminalNo) -> Option<Recall> {
         let is_dismissed = self.is_dismissed(push, no) || self.is_outdated(push, no);
         let id = self.query_push(push, |view, push| {
@@ -98,8 +98,8 @@ impl Tables {
 ///
 /// The exception is a push with a collapse key that was released later than it was accepted, which uses its
 /// wave's id. Among pushes with one collapse key, terminals show the one with the highest id, and that must
-/// be the one released last. Only waves from level 9 on record their release time, so an upgrade changes no
-/// existing id.
+/// be the one released last. A `wave_time` row marks such a wave. Waves that were released below level 9 have
+/// none, so an upgrade changes no existing id.
 fn shown_as(tables: &impl Read, push: &PushSets, wave: PushId) -> Result<PushId, StoreError> {
     let is_late = wave != push.id && push.keyed().is_some() && tables.get(&keys::wave_time(wave))?.is_some();
     Ok(if is_late { wave } else { push.id })

@@ -333,8 +333,8 @@ pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve)
     Ok(())
 }
 
-/// If an expiring push has a local time and a fallback, advances its release one last time. That starts the fallback
-/// deadlines of the terminals that got no wave.
+/// Advances the waiting release of an expiring push one last time, if the push has a local time and a fallback. That
+/// starts the fallback deadlines of the terminals that got no wave.
 pub(super) fn finish_zones(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -405,8 +405,8 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, St
     Ok(waves)
 }
 
-/// Runs the next step of a release, and schedules the one after it. Before a stage is released, `acknowledgements / of`
-/// must reach the previous stage's minimum, or the release is held or halted. If `of` is `None`, that check is skipped.
+/// Runs the next step of a release, and schedules the one after it. `of` is the number of terminals against which a
+/// staged release measures its acknowledgement rate. If it is `None`, the rate is not checked.
 fn advance(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -578,8 +578,8 @@ fn advance_by(
     advance_to(txn, sets, writer, end, interval_ms)
 }
 
-/// Releases the terminals up to number `last`, and schedules the next wave unless `is_last`. After a period without a
-/// leader, the release continues at its normal pace and does not catch up.
+/// Releases the next terminals, at most up to number `last`, and schedules the next wave or ends the release. After a
+/// period without a leader, the release continues at its normal pace and does not catch up.
 fn advance_to(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,

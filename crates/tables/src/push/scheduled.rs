@@ -1,5 +1,5 @@
-//! The index of each app's scheduled pushes: those with a start time, a pace or stages whose release is waiting or
-//! held.
+//! The index of each app's scheduled pushes. A push is *scheduled* if it has a start time, a pace or stages, and its
+//! release is waiting or held.
 
 use cluster_proto::{
     Feature, PushId,

@@ -1,9 +1,9 @@
 //! Searches the broad pushes of a block for those that are pending for one terminal.
 //!
 //! A *run* is a series of consecutive owed rows of the block. The cache [`Runs`](crate::storage::cache::runs::Runs)
-//! knows how many pushes of a run are pending for each terminal. The search skips the runs in which none is, and adds
-//! the runs that it reads to the cache. It holds the view's lock, so it gives up once it has cached a given number of
-//! runs, and the caller retries.
+//! knows how many pushes of a run are pending for each terminal. The search skips the runs with a count of 0, and
+//! caches more runs as it goes. It holds the view's lock, so it gives up once it has cached a given number of runs, and
+//! the caller retries.
 
 use cluster_proto::TerminalNo;
 

@@ -1,8 +1,8 @@
 //! Gives precedence to a [deferred](crate::push::cut_off) deletion or session end that will settle a push as
 //! sent.
 //!
-//! If the terminal was still connected at that cut-off, only the cut-off records which pushes were in flight.
-//! Without this module, an expiry that came first could settle such a push as never sent.
+//! If a terminal was still connected at that cut-off, only the cut-off records which pushes were in flight. Without
+//! this module, an expiry between the cut-off and its deferred work could settle such a push as never sent.
 
 use std::collections::BTreeSet;
 

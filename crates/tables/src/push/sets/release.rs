@@ -108,7 +108,7 @@ impl PushSets {
         }
     }
 
-    /// Removes a recalled or purged push from the queue of halted pushes, if it is there.
+    /// From level 9 on, removes a recalled or purged push from the queue of halted pushes.
     pub(crate) fn forget_halt(&self, txn: &mut Txn<'_>) {
         let is_halted = self.row.release.is_some_and(|it| matches!(it.phase, ReleasePhase::Halted(_)));
         if is_halted && txn.has(Feature::ReleaseRecords) {

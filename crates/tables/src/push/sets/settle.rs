@@ -157,9 +157,9 @@ impl PushSets {
     }
 }
 
-/// Returns whether a terminal that is settled in `state` may have to settle as sent instead. That is possible
-/// if `state` says that the push never arrived, but a wake, an inbox, an earlier connection or a deferred
-/// cut-off may know otherwise.
+/// Returns whether a terminal that is about to settle in `state` may have to settle as sent instead. That is possible
+/// if `state` says that the push never arrived, but a wake, an inbox, an earlier connection or a deferred cut-off may
+/// know otherwise.
 pub(crate) fn may_become_sent(txn: &Txn<'_>, push: PushId, state: State) -> bool {
     says_unsent(state)
         && (txn.agreed.has_wakes || txn.agreed.deferred.items > 0 || written::may_have_any(txn, push))

@@ -1,5 +1,5 @@
 //! Applies [deferred](crate::push::cut_off) sign-outs to a push on demand, before the deferred work reaches that push.
-//! Also counts the pushes that each sign-out settles.
+//! Also counts the pushes that a deferred sign-out of a single terminal settles.
 
 use std::collections::BTreeSet;
 

@@ -35,7 +35,7 @@ impl PushSets {
         }
     }
 
-    /// Returns the terminals in `state` in all waves, even if the push was opened by a wave's id.
+    /// Returns the terminals of the whole audience that are in `state`, even if the push was opened by a wave's id.
     pub(crate) fn all_in_state(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
             AudienceRow::Small(targets) => Ok(small::in_state(targets, state).into_bitmap()),

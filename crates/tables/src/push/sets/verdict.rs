@@ -214,8 +214,8 @@ impl Facts {
     }
 }
 
-/// Records the number of the command that stores a push's late audience, so that no earlier cut-off applies to the
-/// push.
+/// If any work is deferred, records the number of the command that stores a push's late audience, so that no earlier
+/// cut-off applies to the push.
 pub(in crate::push) fn note_frozen(txn: &mut Txn<'_>, push: PushId) {
     if txn.agreed.deferred.items > 0 {
         txn.put(keys::frozen_at(push), &txn.head.commands.clone());
