@@ -143,13 +143,11 @@ pub(super) fn resolve(
     resolve_any(source, audience, about)
 }
 
-/// Returns the id of an audience that names exactly one terminal.
 fn only_id(audience: &Audience) -> Option<&TerminalId> {
     let Audience::Terminals(ids) = audience else { return None };
     ids.first().filter(|_| ids.len() == 1)
 }
 
-/// Returns the alias of an audience that names exactly one user.
 fn only_alias(audience: &Audience) -> Option<&String> {
     let Audience::Aliases(aliases) = audience else { return None };
     aliases.first().filter(|_| aliases.len() == 1)
@@ -294,7 +292,7 @@ fn resolve_late(
 }
 
 /// Refuses a label in an audience that is resolved for every wave, and a label that narrows terminal ids or aliases.
-/// Either would read the label's whole campaign again and again.
+/// The label's whole campaign would be read for each wave, or for each user if a back-end sends one such push per user.
 pub(super) fn check_campaigns(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -22,8 +22,8 @@ use super::{
 /// The approximate maximum number of rows that one step of background work may change. A step always handles at least
 /// one item.
 pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
-/// The most items that one step purges: a push is one item, and a bundle is one or more, depending on its rows. Below
-/// level 8, apply does not enforce this, so the leader limits the number of pushes to it.
+/// A purge step stops once it has done this many items. A push is one item, and a bundle is one or more, depending on
+/// its rows. Below level 8, apply does not enforce this, so the leader asks for at most this many pushes.
 pub const PURGED_PER_STEP_MAX: u32 = 16 * 1024;
 
 /// A queue of background work, whose rows are ordered by time.
@@ -71,7 +71,7 @@ pub struct StreamExtremes {
 impl Tables {
     /// Returns the earliest time in a queue, if it is before `before_ms`.
     pub fn earliest(&self, queue: Queue, before_ms: u64) -> Option<u64> {
-        // Without an upper bound, the scan would pass over the tombstones of all items that were removed before they
+        // Without an upper bound, the scan would have to read the tombstones of all items that were removed before they
         // were due.
         self.query(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
     }

@@ -79,7 +79,7 @@ pub(super) fn evaluate(
     Ok(Resolved { personal, ..resolved })
 }
 
-/// Returns those of the `meant` terminals that the audience names by alias or through `users`.
+/// Returns those of the `meant` terminals that the audience names by alias or through `users`, outside any `not`.
 fn by_alias(
     tables: &impl Read,
     app: AppId,
@@ -343,8 +343,8 @@ impl Plan {
                 sign_outs::without_signed_out(tables, push, push.pending_of(tables, part)?)?
             }
             Self::Reported(push, what) => part & tables.block(*push, block)?.reported(*what),
-            // `part` never has a deleted terminal, and a block has either only registered or only temporary
-            // numbers. So the block's first number decides for all of `part`.
+            // Here `part` has no deleted terminal, and a block never mixes registered and temporary numbers. So all of
+            // `part` is registered if the block's first number is in the registered range.
             Self::Registered if TerminalNo(u32::from(block) << 16).is_registered() => part.clone(),
             Self::Registered => RoaringBitmap::new(),
             Self::Subscribers => of(&given.subscribers),

@@ -66,7 +66,7 @@ impl Tables {
                 if act.app == name && act.action == APP_DELETE {
                     (begin, is_deleted) = (Some(no + 1), true);
                 } else if act.app == name && act.action == APP_CREATE && is_deleted {
-                    // Only the first creation counts, because a repeated call is recorded too.
+                    // Only the first creation after a deletion counts, because a repeated call is recorded too.
                     (begin, is_deleted) = (Some(no), false);
                 }
                 Ok(true)

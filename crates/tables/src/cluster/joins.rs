@@ -65,7 +65,7 @@ pub(super) fn change(txn: &mut Txn<'_>, change: JoinChange) -> Result<Applied, S
 }
 
 /// Discards all join tokens and waiting nodes, and skips node ids, after log entries were lost. Those entries may have
-/// used or revoked any token, assigned ids, and removed waiting nodes.
+/// used or revoked any token, assigned ids, and removed waiting nodes. Does nothing if there is no `JoinsRow`.
 ///
 /// The next id derives from the clock. The same backup may have been restored twice, and an edge that joined
 /// the other copy may link to this cluster. Counting on from the stored id would give that edge's id to a

@@ -95,8 +95,8 @@ pub(super) fn raise(
             txn.put(keys::cluster_id(), &id);
             txn.agreed.id = Some(id);
         }
-        // Version 0.1.0 refused pushes to unknown terminal ids, so a cluster that is upgraded from it keeps that
-        // default. A new cluster also starts at `Level::V0_1`, but has no signing key yet when it is raised.
+        // Version 0.1.0 refused pushes to unknown terminal ids. A cluster that goes from it straight to level 8 or
+        // higher keeps that default. A new cluster also starts at `Level::V0_1`, but has no signing key yet.
         if before == Level::V0_1 && level >= Level::V0_3 && txn.head.signing_keys > 0 {
             txn.put(keys::unknown_ids_default(), &UnknownIds::Refuse);
         }

@@ -134,8 +134,8 @@ fn status_in_scope(
     Ok(terminals)
 }
 
-/// Returns the terminals whose application receipt for a push cannot be attributed to a user, if `leaf` selects by such
-/// a receipt.
+/// If `leaf` selects by an application receipt, returns the terminals whose receipt for the push cannot be attributed
+/// to a user.
 fn unattributed(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<RoaringBitmap, StoreError> {
     match leaf {
         Audience::Reported(_, what) | Audience::Campaign(_, Who::Reported(what)) => {
