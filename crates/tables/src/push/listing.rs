@@ -1,7 +1,7 @@
 //! Lists and searches an app's pushes, newest first.
 //!
-//! A search by label or for scheduled pushes uses an index. Other searches scan the id ranges in which the app has
-//! pushes, unless they list the ids. Each call does a bounded amount of work, and returns where to continue.
+//! A search uses the ids in its query or an index where it can, and otherwise scans the id ranges in which the app has
+//! pushes. Each call does a bounded amount of work, and returns where to continue.
 
 use cluster_proto::{
     AppId, AppReceipt, Feature, Level, Message, PushId, State, TerminalNo,

@@ -156,8 +156,8 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
 /// does not list them. The leader may have built that command for the expiry of one zone, and then dispatched the push
 /// in other zones.
 ///
-/// Returns none for a push that was accepted below level 9. The terminals would stay pending until the leader
-/// settles them, and for such a push the leader cannot tell which of them never got it.
+/// The returned terminals stay pending until the leader settles them. For a push that was accepted below level 9, the
+/// leader cannot tell which terminals never got it, so the result is empty.
 pub(super) fn possibly_in_flight(txn: &Txn<'_>, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     if of(txn, push)?.is_none() || !written::is_complete(txn, push.id)? {
         return Ok(RoaringBitmap::new());

@@ -1,6 +1,6 @@
 //! Stores the translations, variants and local time of a *localized* push. A push is also localized if it has a
-//! template, a frequency cap, or both stages and a category. Each wave of a localized push stores the set of its
-//! terminals.
+//! template, if it has both stages and a category, or if a frequency cap applies to it when it is accepted. Each wave
+//! of a localized push stores the set of its terminals.
 
 use cluster_proto::{
     PushId,
@@ -43,8 +43,8 @@ impl Localized {
     }
 
     /// Adds a release plan to `options` if it has none, because a localized push needs waves. Returns the
-    /// options and the push's total time to live. With a local time, that lasts from the start in the first
-    /// zone to the expiry in the last.
+    /// options and the push's total time to live. With a local time, that lasts from the start of the release
+    /// to the expiry in the last zone.
     pub(super) fn plan(&self, txn: &Txn<'_>, mut options: PushOptions) -> (PushOptions, u64) {
         let plan = options.release.get_or_insert(ReleasePlan::IMMEDIATE);
         let mut ttl_ms = self.row.ttl_ms;
@@ -77,7 +77,7 @@ impl Localized {
     }
 }
 
-/// Returns a push's `LocalizedRow`, if it is localized. Reads nothing for a push without waves.
+/// Returns a push's `LocalizedRow`, if it is localized. Reads nothing for a push without a plan.
 pub(crate) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<LocalizedRow>, StoreError> {
     if push.row.release.is_some() { read(tables, &keys::localized(push.id)) } else { Ok(None) }
 }

@@ -26,7 +26,7 @@ pub struct Unfinished {
 }
 
 impl Tables {
-    /// Returns the pushes in the release queue that are not held, earliest due first.
+    /// Returns the pushes in the release queue, earliest due first. Held pushes are not in that queue.
     pub fn scheduled(&self) -> Vec<PushId> {
         self.query(waiting)
     }

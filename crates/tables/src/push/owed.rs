@@ -8,7 +8,7 @@
 //! block whenever a push is accepted.
 //!
 //! # Limits
-//! After a restart, the first pull in a block reads every broad push that has a row for that block, which can take
+//! After a restart, the first pull in a block may read every broad push that has a row for that block, which can take
 //! several turns. Of these pushes, those with a plan that are pending for the terminal are read again for every page.
 
 use cluster_proto::{

@@ -52,7 +52,7 @@ pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreEr
     Ok(())
 }
 
-/// Counts the small pushes that a terminal is owed from its rows and the young bundles. May stop at `enough`.
+/// Counts the small pushes that a terminal is owed, using its rows and the young bundles. May stop at `enough`.
 fn count_rows(txn: &mut Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, StoreError> {
     let mut len = txn.some_young_owed(no, enough).len();
     if !txn.may_have_owed_rows(no)? {

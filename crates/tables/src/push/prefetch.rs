@@ -14,7 +14,7 @@
 //!
 //! - The rows of one receipt in one block are taken all or not at all, and a row that two receipts name is not taken.
 //! - A terminal whose row was taken is settled by the same command, and settling through the sets deletes that row too.
-//! - A missing row proves nothing. The block's sets are then read, and used for the rest of the command.
+//! - If a row is missing, the block's sets are read, and used for the rest of the command.
 //!
 //! A push with a plan always uses its sets, because its rows are stored under the ids of its waves. A block with [stale
 //! rows](stale_rows) always uses its sets too.
@@ -104,8 +104,8 @@ impl PrefetchedRows {
     ) -> Result<bool, StoreError> {
         let ahead = if self.taken.is_empty() { None } else { self.taken.remove(&(push, block, state)) };
         let by_rows = match ahead {
-            // If the block's sets were read since, another receipt may have settled one of these terminals.
-            // Only the sets show that.
+            // If the block's sets were read after the prefetch, another receipt may have settled one of these
+            // terminals. Only the sets show that.
             Some(are_taken) => are_taken && !txn.has_read(push, block),
             None => is_cheaper(txn, push, block, terminals)? && take_now(txn, push, urgent, terminals)?,
         };
@@ -179,8 +179,8 @@ impl Wanted {
         Ok(row)
     }
 
-    /// Deletes the rows of each group of terminals, unless one of them is missing or is also in another group. Returns
-    /// for each group whether its rows were deleted.
+    /// Deletes the rows of each group of terminals, unless one of its rows is missing or is also in another group.
+    /// Returns for each group whether its rows were deleted.
     fn take(&mut self, txn: &mut Txn<'_>) -> Result<Vec<bool>, StoreError> {
         if self.rows.is_empty() {
             return Ok(Vec::new());
