@@ -1,7 +1,7 @@
 //! Decides what depends on the user when a push is released: the variant, and whether a frequency cap stops the push.
 //!
-//! These decisions read the user of each terminal, so a large audience is released over several log entries.
-//! The part that one entry releases is a *step*.
+//! These decisions read the user of each terminal, so a push with variants or caps is released to a large audience over
+//! several log entries. The part that one entry releases is a *step*.
 
 use cluster_proto::{DropReason, State, TerminalNo, rows::AudienceRow, sending::Cap, variant::VariantsRow};
 use roaring::RoaringBitmap;
@@ -63,9 +63,9 @@ impl ByUser {
         Ok(None)
     }
 
-    /// Assigns each terminal its user's variant, and counts the push against the user's frequency caps.
-    /// Returns the terminals in a holdout variant, and those that a cap stops. `persons` is the result of
-    /// [`column::persons`].
+    /// Assigns each terminal its user's variant. Unless that is a holdout variant, counts the push against the user's
+    /// frequency caps. Returns the terminals in a holdout variant, and those that a cap stops. `persons` is the result
+    /// of [`column::persons`].
     pub(crate) fn decide(
         &self,
         txn: &mut Txn<'_>,

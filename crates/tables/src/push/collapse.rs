@@ -227,7 +227,7 @@ impl<'a> Newer<'a> {
         if other_last < self.first {
             return other.released(tables, &pending);
         }
-        // The two releases overlap, so their order differs from terminal to terminal.
+        // The two releases may overlap, so their order can differ from terminal to terminal.
         let (mut own, mut others) = (self.push.by_wave(tables, &pending)?, other.by_wave(tables, &pending)?);
         own.sort_unstable_by_key(|(wave, _)| *wave);
         others.sort_unstable_by_key(|(wave, _)| *wave);

@@ -51,8 +51,8 @@ pub(super) fn start(txn: &mut Txn<'_>, push: &PushSets, slice: Slice) -> Result<
     queue(txn, push, slice, None, false)
 }
 
-/// Starts the deadlines of terminals that get no wave, because a push at a local time skips or has expired in their
-/// zone.
+/// Starts the deadlines of terminals that get no wave, because a push at a local time has skipped their zone or has
+/// expired there.
 pub(super) fn start_for_missed(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -68,7 +68,7 @@ pub(super) fn start_for_missed(
 }
 
 /// Starts a deadline for the terminals that were dropped for being over their quota, and so are in no wave.
-/// This deadline is postponed until the release has ended. Must be called when a push with a plan gets its
+/// This deadline is postponed until the release has ended. Must be called when a push with waves gets its
 /// audience.
 pub(super) fn start_for_over_quota(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
     if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, None, true) } else { Ok(()) }

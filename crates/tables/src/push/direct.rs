@@ -24,8 +24,8 @@ use crate::{
 };
 
 /// Stores a push in the open bundle, and returns its head. Returns `None` and changes nothing if the audience is empty,
-/// a terminal is over its quota, or the push needs rows outside the bundle. The audience must have at most
-/// [`DIRECT_TARGETS_MAX`] terminals, and no opt-out may apply to any of them.
+/// a terminal is over its quota, or a separate row is needed for the push's category or the terminals named by alias.
+/// The audience must have at most [`DIRECT_TARGETS_MAX`] terminals, and no opt-out may apply to any of them.
 #[inline(always)]
 pub(crate) fn insert(
     txn: &mut Txn<'_>,

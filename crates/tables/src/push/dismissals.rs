@@ -1,8 +1,8 @@
 //! Queues the notices that tell some of a push's terminals to stop showing it. The leader sends them to edges as
 //! [recalls](super::recalls).
 //!
-//! A notice serves only the terminals that stay connected, so it is kept briefly. Other terminals ask about the pushes
-//! that they show when they reconnect.
+//! A notice serves only the terminals that stay connected, so it is kept briefly. When other terminals reconnect, they
+//! ask about the pushes that they show.
 
 use cluster_proto::{PushId, TerminalSet, enough::DismissalRow};
 use roaring::RoaringBitmap;

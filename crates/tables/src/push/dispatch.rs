@@ -1,6 +1,6 @@
 //! The queries with which the leader finds pushes to dispatch, for example after it has missed hints (I7).
 //!
-//! A push is dispatched under its own id or, if it has a release plan, under the ids of its waves.
+//! A push is dispatched under its own id or, if it is released in waves, under their ids.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -30,8 +30,8 @@ impl Tables {
     }
 
     /// Examines the next `limit` pushes and waves in `after+1..=upto`, for a dispatcher that has missed hints (I7).
-    /// Returns those that are neither settled nor withdrawn, and the id up to which the range was examined. A push with
-    /// a plan is returned only as its waves.
+    /// Returns those that are neither settled nor withdrawn, and the id up to which the range was examined. A push that
+    /// is released in waves is returned only as its waves.
     pub fn accepted_after(
         &self,
         after: PushId,
@@ -55,8 +55,8 @@ impl Tables {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut found = Vec::new();
             for id in ids {
-                // Skip a large message unread, so that one call does not read many large payloads. Only a terminal's
-                // QoS 1 or 2 PUBLISH can be that large.
+                // Skip a large message unread, so that one call does not read many large payloads. A push with
+                // QoS 0 is never that large.
                 let may_have_qos_0 = |push: &PushSets| push.row.size <= MQTT_PACKET_LEN_DEFAULT as u64;
                 let push = PushSets::open(view, id)?.filter(may_have_qos_0);
                 let message = push.map(|push| push.message(view)).transpose()?.flatten();
@@ -114,7 +114,7 @@ impl Tables {
 }
 
 /// Examines the next `limit` pushes and waves in `after+1..=upto`. Returns the ascending ids of those that are neither
-/// settled nor withdrawn, and the id up to which the range was examined. Omits the own id of a push with a plan.
+/// settled nor withdrawn, and the id up to which the range was examined. Omits the own id of a push with waves.
 fn dispatched(
     view: &View,
     after: PushId,

@@ -1,5 +1,5 @@
 //! Implements the push option `enough`: once one device of a user has acknowledged, displayed or opened a push, as the
-//! option specifies, the push is settled for the user's other devices.
+//! option specifies, the push is stopped for the user's other devices.
 //!
 //! This happens in the log entry that records the first device's receipt. So it needs no hint, and no later
 //! pull, wave or wake includes the other devices. The push is [taken back](super::take_back) from them, and
@@ -92,7 +92,7 @@ struct Receipts {
 }
 
 /// For each receipt of the current entry that meets its push's `enough` option, dismisses the push on the user's other
-/// devices. Must be called before the receipts are written to the receipt streams.
+/// devices, or defers that. Must be called before the receipts are written to the receipt streams.
 pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     if !txn.agreed.has_enough {
         return Ok(());

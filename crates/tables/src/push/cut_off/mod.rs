@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-/// Settles the pending pushes of `terminals` to which `cause` applies, and defers what exceeds the entry's budget.
+/// Settles the pending pushes of `terminals` to which `cause` applies, at once or as deferred work.
 /// `open` lists the terminals that may still be connected. Returns how many deliveries were settled at once.
 pub(crate) fn record(
     txn: &mut Txn<'_>,

@@ -63,7 +63,7 @@ pub(super) struct Sweep<'a> {
     upto: PushId,
 }
 
-/// The pushes found in the owed rows of single terminals, each with the terminals that are owed it.
+/// The pushes found in young bundles and the owed rows of single terminals, each with the terminals that are owed it.
 type Found = BTreeMap<PushId, RoaringBitmap>;
 
 impl<'a> Sweep<'a> {
