@@ -47,14 +47,14 @@ pub enum Applied {
         /// The session's subscriptions, filled only for `OpenSession`. With `Feature::DeferredWork`, only the first
         /// `SUBSCRIPTIONS_PER_PAGE`.
         subscriptions: Vec<Subscription>,
-        /// The deliveries to resume, filled only for `OpenSession`. Those that wait for PUBCOMP come first, in the
-        /// order of their PUBREC. Those whose PUBLISH must be resent follow, in their original order.
+        /// The deliveries to resume, filled only for `OpenSession`. Those that continue with PUBREL come first. Those
+        /// whose PUBLISH must be resent follow, in their original order within each QoS.
         outbound: Vec<Outbound>,
         /// The inbound QoS 2 packet ids that wait for PUBREL. Filled only for `OpenSession`.
         inbound: Vec<u16>,
-        /// The number of this command among all applied commands, counted from 1. This is not the log index: one entry
-        /// holds many commands. A subscription that this command made gets the retained messages that were stored up to
-        /// this number, and gets later messages live. See [`crate::Tables::retained`].
+        /// The count of applied commands, including this one. Each push of a bundle counts as a command. This is not
+        /// the log index. A subscription that this command made gets the retained messages that were stored up to this
+        /// count, and gets later messages live. See [`crate::Tables::retained`].
         index: u64,
         /// The last push id that had been assigned when the session was opened or changed.
         last_push: PushId,

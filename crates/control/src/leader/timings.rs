@@ -24,7 +24,7 @@ const ACKNOWLEDGED_SECONDS: &str = "carillon_push_acknowledged_seconds";
 const TIMED_MAX: usize = 64 * 1024;
 /// How long the acknowledgements of a push or wave are awaited.
 const TIMED_FOR_MS: u64 = 300_000;
-/// The longest duration of a span. It is shorter than `TIMED_FOR_MS`, because a span is not visible until it ends.
+/// When an open span is normally ended. This is before `TIMED_FOR_MS`, because a span is not visible until it ends.
 const TRACED_FOR_MS: u64 = 30_000;
 /// The most waves of one push that get spans.
 const TRACED_DISPATCHES_MAX: u8 = 8;

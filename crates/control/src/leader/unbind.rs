@@ -110,9 +110,9 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Handles the hint of a registration. If a purge has since freed a client's former temporary number, another
-    /// client may have got that number and replaced the binding. In that case all links are closed, so that the edges
-    /// resume and report each connection by name.
+    /// Handles the hint of a registration. If a purge has since freed a client's former temporary number, closes all
+    /// links, so that the edges resume and report each connection by name. The binding under that number may by now
+    /// be another client's.
     pub(super) fn registration_hinted(&mut self, app: AppId, mut terminals: Vec<NewlyRegistered>) {
         let hinted = terminals.len();
         terminals.retain(|NewlyRegistered { id, former, .. }| {

@@ -21,11 +21,10 @@ use super::{
 };
 
 const RECEIPTS_PER_COMMAND: usize = 256;
-/// The most blocks of 65,536 terminals in one receipt, which then takes at most 64 KiB and about half the weight of an
-/// entry.
+/// The most blocks in one receipt. A full receipt takes about 64 KiB and half the weight of an entry.
 const BLOCKS_PER_RECEIPT: u32 = 8;
-/// The most total weight of the pushes that are logged one by one for a lost edge. The rest are logged together, as a
-/// set of terminals and the last push that any of them was handed.
+/// Up to this total weight, the pushes in flight to a lost edge's terminals are logged one by one. The rest are logged
+/// together, as a set of terminals and the last push that any of them was handed. Pushes of shares do not count.
 const EXACT_WEIGHT_MAX: u64 = 16 * ENTRY_WEIGHT_MAX;
 
 pub(super) struct Unreported<'a> {
@@ -171,7 +170,6 @@ mod tests {
 
     #[test]
     fn the_receipts_for_large_sets_are_divided_among_commands_that_fit_an_entry() {
-        // Dense sets reach the limit of weight first, and sparse ones that of bytes.
         for (step, end) in [(2, 2_400_000), (16, 4_000_000)] {
             let all: TerminalSet = (0..end).step_by(step).map(TerminalNo).collect();
             let mut recorded = [TerminalSet::new(), TerminalSet::new()];

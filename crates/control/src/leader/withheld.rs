@@ -26,7 +26,7 @@ pub(super) struct Offer<'a> {
 pub(super) struct Withheld {
     /// The pushes being recalled, each with its number of outstanding proposals.
     recalls: BTreeMap<PushId, u32>,
-    /// The pushes being replaced, by the push that replaces them.
+    /// The pushes being replaced, keyed by the newer push that replaces them.
     collapses: BTreeMap<PushId, Replaced>,
     log_outs: BTreeMap<TerminalNo, BTreeSet<PushId>>,
     /// The terminals for which a push is being dropped, by the id under which the push was dispatched.
@@ -35,7 +35,7 @@ pub(super) struct Withheld {
 }
 
 impl Withheld {
-    /// If this row's push is withheld from `no`, returns the id under which it is withheld.
+    /// Returns the id of the row's push if it is withheld from `no`. For a drop, this is the id it was dispatched as.
     pub(super) fn awaited_by(&self, row: &OwedRow, no: TerminalNo) -> Option<PushId> {
         if self.withholds(row.of, no) || self.user_changes.withholds(row.head.id(), no) {
             return Some(row.of);

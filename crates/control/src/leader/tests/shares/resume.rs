@@ -130,8 +130,8 @@ fn a_push_that_an_edge_has_only_a_receipt_for_after_a_lost_link_is_returned_by_t
     assert_eq!(given(&mut w, &second), [(push, true)]);
 }
 
-/// Starts a new leader, to which the first edge reports an uncommitted receipt for a share's push, but no member. The
-/// result has that edge's link, and the member on the second edge, which has not resumed yet.
+/// Starts a new leader. Edge 1 resumes with no bindings, and reports a share's push whose receipt is uncommitted.
+/// Edge 2 has not resumed yet. The returned link is edge 1's, and the client is the member on edge 2.
 fn with_reported_receipt(ttl_ms: u64, level: Level) -> (World, TerminalNo, PushId, LinkId, Client) {
     let (mut w, share, _, second) = two(true, Qos::AtLeastOnce);
     let message = published("news", Qos::AtLeastOnce);
