@@ -10,7 +10,7 @@ use roaring::RoaringBitmap;
 use super::{collapse_keys::Keyed, full, owed_count, resolved::Resolved, waves::Waves};
 use crate::storage::{blocks::Reported, error::StoreError, full_backlogs::Overflow, keys, txn::Txn};
 
-/// The state of a terminal whose backlog is full when it enters the push's audience.
+/// The state of a terminal for which `full::is_over_quota` is true when the push gets its audience.
 pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
 
 /// The properties of a small push from which the keys of its index rows are built.

@@ -22,8 +22,8 @@ pub(super) fn next_wave(len: u64, passed: u64, period_ms: u64, waves_max: u64) -
     Some(Wave { upto: share(len, ends), interval_ms: share(period_ms, ends) - share(period_ms, ends - 1) })
 }
 
-/// Returns when the next wave is due: `interval_ms` after the previous wave's `due_ms` or, if that time has passed,
-/// `interval_ms` from now. Lost time is not made up for.
+/// Returns when the next wave is due: `interval_ms` after the previous wave's `due_ms`. If that sum is in the past,
+/// returns `interval_ms` from now instead. Lost time is not made up for.
 pub(super) fn next_due_ms(due_ms: u64, interval_ms: u64, now_ms: u64) -> u64 {
     let planned_ms = due_ms.saturating_add(interval_ms);
     if planned_ms < now_ms { now_ms + interval_ms } else { planned_ms }

@@ -1,7 +1,7 @@
 //! Deletes the owed rows of terminals that have settled in a [sparse block](super::broad).
 //!
 //! One expiry or recall may settle a thousand such terminals in every block. Their state changes at once, but if the
-//! entry's budget is spent, their rows are deleted [later](crate::deferred). Until then the rows are *stale*, and
+//! entry's budget is spent, their rows may be deleted [later](crate::deferred). Until then the rows are *stale*, and
 //! readers skip them.
 
 use cluster_proto::{

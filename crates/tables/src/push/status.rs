@@ -33,8 +33,7 @@ pub struct PushRecord {
     pub replaced_by: Option<PushId>,
     /// When the push settled, in log time.
     pub settled_at_ms: Option<u64>,
-    /// The progress of the release. `None` if the push was released when it was accepted, or if it has no plan and its
-    /// release is over.
+    /// The progress of the release. `None` if the push needs no waves, or if it has no plan and its release is over.
     pub release: Option<ReleaseRecord>,
     pub labels: PushLabels,
     pub idempotency_key: Option<String>,

@@ -28,8 +28,8 @@ pub(crate) fn scan(
     })
 }
 
-/// Like [`scan`], but skips the [spans] of ids in which `app` has no push. Any pushes of other apps that the scan reads
-/// are visited too, so that the caller can count its work.
+/// Like [`scan`], but skips the indexed [spans] in which `app` has no push. Any pushes of other apps that the scan
+/// reads are visited too, so that the caller can count its work.
 pub(crate) fn scan_for(
     tables: &impl Read,
     app: AppId,

@@ -5,7 +5,7 @@
 //! index of open deadlines for older pushes, up to a limit. The rest of the search is put into the queue of
 //! deadlines under the time of the release, so it finishes before any later deadline is processed.
 //!
-//! As for [`collapse`], *older* means released earlier from level 9, and accepted earlier below it.
+//! From level 9, *older* means released earlier, as in [`collapse`]. Below that level, it means accepted earlier.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! *Takes back* a push: stops it for some of its terminals, while it continues for the others. That happens
-//! when the push expires in their time zone, or when another device of their user meets its `enough` option.
+//! when the push expires in their time zone, or when another device of their user meets the push's `enough` option.
 //!
 //! Apply does not know which of these terminals have the push in flight. So for all to which the push is released, it
 //! suspends the delivery and leaves the push pending. The leader finds them in the tables, and settles them with

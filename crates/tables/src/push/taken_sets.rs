@@ -1,6 +1,6 @@
 //! Stores why a push is [taken back](super::take_back) from terminals that are still pending.
 //!
-//! There is one set for each final state, and each is a subset of `PushSets::collapsing`. For a collapsing terminal
+//! There is one set for each of `STATES`, and each is a subset of `PushSets::collapsing`. For a collapsing terminal
 //! that is in none of them, the push was replaced by a newer one.
 
 use cluster_proto::{DropReason, PushId, State};

@@ -2,8 +2,8 @@
 //!
 //! Such a push has a late audience of one alias. If its release is due and the user has no terminal, the push
 //! is *parked*: it leaves the release queue, but its release stays due. The command that gives the user a
-//! terminal finds the push in the user's list of waiting pushes, and releases it. Expiry, recall and hold do
-//! not update that list, so it may name pushes that have stopped waiting.
+//! terminal finds the push in the user's list of waiting pushes, and releases it or puts it back into the queue.
+//! Expiry, recall and hold do not update that list, so it may name pushes that have stopped waiting.
 
 use cluster_proto::{
     AppId, Audience, Feature, PushId, Qos,
@@ -45,8 +45,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Makes a new push for one user wait: gives it a late audience, and returns its position in the user's list.
-    /// Returns `None` if the push is not for exactly one alias, or can go to the user's terminals right now.
+    /// Gives a new push a late audience, and returns its position in its user's list. Returns `None` if the push is not
+    /// for exactly one alias, or if its audience is not late, the user has a terminal and `has_unreleased` is false.
     pub(crate) fn find(
         txn: &Txn<'_>,
         push: &mut AcceptPush,
@@ -92,8 +92,8 @@ impl Place {
     }
 }
 
-/// Returns whether a new push would replace a waiting one with the same collapse key. The new push must then wait too,
-/// or the user would get neither of them. Always `false` for a push with a plan or with QoS 0.
+/// Returns whether a new push has the collapse key of a push that waits for the same user. The new push may then have
+/// to wait in that push's place. Always `false` for a push with a plan or with QoS 0.
 pub(crate) fn is_replacement(txn: &Txn<'_>, push: &AcceptPush) -> Result<bool, StoreError> {
     let key = &push.options.collapse_key;
     if key.is_none() || push.options.release.is_some() || push.message.qos == Qos::AtMostOnce {

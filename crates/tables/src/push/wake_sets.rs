@@ -139,7 +139,7 @@ pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<WakePushRow>, St
     if txn.agreed.has_wakes { txn.read(&keys::wake_push(push)) } else { Ok(None) }
 }
 
-/// Returns those of `terminals` that a wake or their inbox may have given the message.
+/// Returns those of `terminals` that may have got the message from a wake or from their inbox.
 pub(super) fn may_have_message(
     txn: &Txn<'_>,
     push: PushId,

@@ -55,7 +55,7 @@ impl WaveWriter<'_> {
         self.by_user.pass(txn, sets, pending)
     }
 
-    /// Releases the push to the terminals of `slice` for which it is pending, if there are any.
+    /// Releases the push to the pending terminals of `slice` that `pass` lets through, if there are any.
     pub(super) fn release(
         &self,
         txn: &mut Txn<'_>,
@@ -118,7 +118,7 @@ impl WaveWriter<'_> {
         self.write_by_text(txn, sets, pending, expires_at_ms).map(drop)
     }
 
-    /// Releases a localized push to the terminals in `pending`, for which it expires at `expires_at_ms`.
+    /// Releases a localized push to those of `pending` that `pass` lets through. Their waves expire at `expires_at_ms`.
     pub(super) fn release_until(
         &self,
         txn: &mut Txn<'_>,
@@ -185,7 +185,7 @@ impl WaveWriter<'_> {
         }
         sets.owe_wave(txn, wave, row, &pending)?;
         wake_sets::queue(txn, sets.row.app, sets.id, wave, sets.row.options.urgent)?;
-        // A push replaces older ones only for the terminals that it is released to.
+        // Each wave restarts the search for older pushes, because a push replaces them only for released terminals.
         let collapses = sets.keyed().is_some();
         if collapses {
             collapse_keys::mark_again(txn, sets.id, released);

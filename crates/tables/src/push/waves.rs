@@ -153,7 +153,7 @@ pub(super) fn with_terminal(
 ) -> Result<Option<(PushId, WaveRow)>, StoreError> {
     let mut found: Option<(PushId, WaveRow)> = None;
     let end = keys::prefix_end(&keys::waves_of(push));
-    // If waves are ranges of numbers, a released terminal's wave is the first row. Stages have at most one row each.
+    // If waves are ranges of numbers, a released terminal's wave is the first row.
     tables.scan(&keys::waves_from(push, no), end, &mut |key, bytes| {
         let wave = WaveRow::decode(key, bytes)?;
         if covers(wave.slice, no.0) != Some(false) {

@@ -61,8 +61,8 @@ impl ZoneGroups {
     }
 }
 
-/// Returns the index of the group for terminals that have no zone, or one that was unknown when the push was accepted.
-/// That is the group of the app's default zone, or else of UTC.
+/// Returns the index of the group for terminals that have no zone, or whose zone was unknown when the push was
+/// accepted. That is the group of the app's default zone, or else of UTC.
 pub(super) fn default_group(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<usize, StoreError> {
     let zone = profile::defaults(tables, app)?.time_zone;
     Ok(local.group_of(&zone).or_else(|| local.group_of("UTC")).unwrap_or(0))

@@ -3,8 +3,8 @@
 //! A *survey* finds all terminals that are in no wave yet and in whose current zone the local time has come. So a
 //! terminal that changes its zone is neither overlooked nor released twice. A survey reads the entire audience, so most
 //! steps of a paced, broad push avoid it, and read only enough blocks to fill their waves. Such a push runs a survey
-//! when a group of zones begins or ends, when a group's remaining blocks hold no more than one wave, and an hour after
-//! the last survey.
+//! when a group of zones begins, when one ends with terminals still waiting, when a group's remaining blocks hold no
+//! more than one wave, and an hour after the last survey.
 
 use cluster_proto::{
     State, TerminalNo,
@@ -203,7 +203,7 @@ fn shortened((size, interval_ms): (u64, u64), size_max: u64) -> (u64, u64) {
 }
 
 /// Returns the log time before which the push has no terminals to release: when its next paced wave is due, or its next
-/// group of zones begins. Returns `None` if the push has terminals to release now, or never will.
+/// group of zones begins. Returns `None` if the push may have terminals to release now, or will never have any.
 pub(super) fn nobody_due_until(
     txn: &Txn<'_>,
     push: &PushSets,

@@ -251,7 +251,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), 
 }
 
 /// Deletes each stream's oldest rows while the stream starts before `before_ms` or exceeds `bytes_max`. Deletes at most
-/// `limit` rows in total.
+/// `limit` rows in total, and stops once it has deleted `PURGE_LEN_MAX` bytes.
 pub(crate) fn purge(
     txn: &mut Txn<'_>,
     before_ms: u64,

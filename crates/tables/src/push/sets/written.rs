@@ -130,7 +130,7 @@ pub(crate) fn among(
     if lost.is_empty() || push.row.release.is_none() {
         return Ok(lost.into_values().fold(written, |all, terminals| all | terminals));
     }
-    // A wave can have been written only to connections that were lost after its release.
+    // A row of lost connections covers only the waves whose ids are at most the row's push id.
     let mut waves: Vec<_> = push.waves(txn)?.iter().copied().collect();
     waves.sort_unstable_by_key(|(wave, _)| Reverse(*wave));
     let mut later = RoaringBitmap::new();
