@@ -119,8 +119,7 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
     Ok(options)
 }
 
-/// The number of files that one database may keep open: a quarter of the process's limit, which leaves most file
-/// descriptors for connections.
+/// Returns a quarter of the process's limit on open files, which leaves most file descriptors for connections.
 fn open_files_max() -> i32 {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     i32::try_from(limit / 4).unwrap_or(i32::MAX)

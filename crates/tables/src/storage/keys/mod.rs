@@ -1,4 +1,4 @@
-//! Builds and parses every key of the tables.
+//! Builds and parses the keys of the tables.
 //!
 //! A key is a tag byte followed by fixed-width big-endian fields, so that RocksDB's byte order is the scan order. Tags
 //! ascend in the order of the column families, so a batch that is sorted by key is also sorted by family. A string that
@@ -188,9 +188,9 @@ mod tag {
     pub(super) const RETAINED_EXPIRY: u8 = 0x71;
     pub(super) const RETAINED_COUNT: u8 = 0x72;
     pub(super) const RETAINED_ID: u8 = 0x73;
-    // The next two tags are about pushes, but `Family::Pushes` has no free tag. They are in a family with
-    // small rows, because the estimate of deleted bytes assumes that each tombstone deletes a row of average
-    // size.
+    // The next two tags are about pushes, but `Family::Pushes` has no free tag. Their rows are small and often
+    // deleted. Among large rows they would inflate `Usage::deleted_bytes`, which assumes that each deleted row
+    // had its family's average size.
     pub(super) const PUBLISH_RETENTION: u8 = 0x74;
     pub(super) const PUBLISHED: u8 = 0x75;
     pub(super) const SPAN: u8 = 0x76;
@@ -491,7 +491,7 @@ pub(crate) fn time_of(key: &[u8]) -> Option<u64> {
     key.get(1..)?.first_chunk().map(|bytes| u64::from_be_bytes(*bytes))
 }
 
-/// Returns the string that follows `(tag, u32)`: a terminal id, filter or name.
+/// Returns the string that follows `(tag, u32)`, such as a filter, topic or name.
 pub(crate) fn text_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(5..)?).ok()
 }

@@ -19,8 +19,8 @@ pub(crate) fn idempotency(app: AppId, key: &str) -> Key {
     Builder::new(tag::IDEMPOTENCY).u32(app.0).tail(key)
 }
 
-/// (time, push): the push, or one of its waves, expires at that time. A bundle has one such key, with its last id and
-/// the earliest time of its pushes.
+/// (time, push): the push, or one of its waves, expires at that time. A bundle has at most one such key, with its last
+/// id and the earliest expiry among its pushes that are neither settled nor withdrawn.
 pub(crate) fn expiry(at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::EXPIRY).u64(at_ms).u64(push.0).done()
 }
@@ -30,8 +30,8 @@ pub(crate) fn expiries() -> Key {
     Builder::new(tag::EXPIRY).done()
 }
 
-/// (time, push): the push is settled, and its retention counts from that time. A bundle has one such key, with its last
-/// id and the earliest time of its pushes. An unfinished fallback delays the purge by moving the key later.
+/// (time, push): the push is settled, and its retention counts from that time. A bundle uses its last id, and the
+/// earliest time at which one of its pushes settled. An unfinished fallback delays the purge by moving the key later.
 pub(crate) fn retention(sender: Sender, settled_at_ms: u64, push: PushId) -> Key {
     Builder(retentions(sender)).u64(settled_at_ms).u64(push.0).done()
 }
@@ -138,7 +138,7 @@ pub(crate) fn wave(wave: PushId) -> Key {
     Builder::new(tag::WAVE).u64(wave.0).done()
 }
 
-/// wave → when it was released. Absent below level 9, and if the wave was released when its push was accepted.
+/// wave → when it was released. Stored from level 9, and only if `wave_writer::is_late` holds for the wave.
 pub(crate) fn wave_time(wave: PushId) -> Key {
     Builder::new(tag::WAVE_TIME).u64(wave.0).done()
 }
@@ -169,12 +169,12 @@ pub(crate) fn halteds() -> Key {
     Builder::new(tag::HALTED).done()
 }
 
-/// push → its message, or the messages of the bundle that ends with it.
+/// push → its message. A bundle's messages share the row of its last push, unless `set_messages_apart` has split it.
 pub(crate) fn payload(push: PushId) -> Key {
     Builder::new(tag::PAYLOAD).u64(push.0).done()
 }
 
-/// push → its sender and request, if the push is in no bundle.
+/// A back-end's push → its sender and request, if the push is in no bundle.
 pub(crate) fn provenance(push: PushId) -> Key {
     Builder::new(tag::PROVENANCE).u64(push.0).done()
 }
@@ -248,7 +248,7 @@ pub(crate) fn handed_out_no_of(key: &[u8]) -> Option<TerminalNo> {
 }
 
 /// (push, block, kind) → one set of a broad push, such as its audience or the terminals in one state. The block
-/// precedes the kind, so that one short scan reads all sets of a block, which is what a CONNECT or a receipt needs.
+/// precedes the kind, so that one short scan reads all sets of a block.
 pub(crate) fn set(push: PushId, block: u16, kind: u8) -> Key {
     Builder::new(tag::SET).u64(push.0).u16(block).u8(kind).done()
 }

@@ -52,7 +52,7 @@ pub(crate) fn webhook_old_secrets(app: AppId, feed: Feed) -> Key {
 }
 
 /// app → how many items its webhook has skipped, and the last of them. For the fallback feed, a push that is purged
-/// before its items are posted counts as one.
+/// before its items are posted counts as one item, unless it was recalled or its fallback was discarded.
 pub(crate) fn webhook_skipped(app: AppId, feed: Feed) -> Key {
     tagged(feed, tag::WEBHOOK_SKIPPED, tag::EVENT_WEBHOOK_SKIPPED, tag::FALLBACK_WEBHOOK_SKIPPED)
         .u32(app.0)

@@ -23,7 +23,7 @@ pub(crate) fn cap_places_of(app: AppId) -> Key {
     Builder::new(tag::SENDING).u8(1).u32(app.0).done()
 }
 
-/// The prefix of a frequency cap's [`cap_place`] keys in one block of the numbers that `column::persons` returns.
+/// The prefix of a frequency cap's [`cap_place`] keys in one block.
 pub(crate) fn cap_places(app: AppId, cap: &Cap, block: u16) -> Key {
     Builder(cap_places_of(app)).text(&cap.category).u32(cap.period_s).u16(block).done()
 }

@@ -77,7 +77,7 @@ pub(crate) fn former_devices(app: AppId, user: u32) -> Key {
     of_app(FORMER_DEVICE, app).u32(user).done()
 }
 
-/// (push, kind of application receipt) → the terminals that sent this receipt after their user had left.
+/// (push, kind of application receipt) → the terminals whose receipt counts for no user. See `push::late_reports`.
 pub(crate) fn late_reports(push: PushId, what: AppReceipt) -> Key {
     Builder::new(tag::USER_INDEX).u8(LATE_REPORTS).u64(push.0).u8(what.code()).done()
 }

@@ -48,8 +48,8 @@ pub(crate) fn address_index(app: AppId, kind: AddressKind) -> Key {
     Builder::new(tag::ADDRESS_INDEX).u32(app.0).u8(code).done()
 }
 
-/// (`address_index` prefix, block, authority) → the terminals whose addresses have this authority. An authority is the
-/// app's revocation time and the signing key under which an address is valid.
+/// (`address_index` prefix, block, authority) → the terminals whose addresses have this authority. The authority is
+/// the app's revocation time at registration, and the key that signed the registrant's credential or token.
 pub(crate) fn indexed_addresses(index: Key, block: u16, authority: &WakeAuthority) -> Key {
     let key = Builder(index).u16(block).u64(authority.app_revoked_until);
     match &authority.signed_by {
@@ -80,7 +80,7 @@ pub(crate) fn imports(app: AppId) -> Key {
     Builder::new(tag::IMPORTED).u32(app.0).done()
 }
 
-/// (app, terminal) → the terminal that has taken its native address. The row stays if the former holder is deleted.
+/// (app, former holder of a native address) → the terminal that took the address. The row outlives the former holder.
 pub(crate) fn successor(app: AppId, no: TerminalNo) -> Key {
     Builder(successors(app)).u32(no.0).done()
 }
