@@ -32,7 +32,7 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
 }
 
 /// Like [`removable`], for sessions that end. Below level 8, only their subscriptions count. From level 8, their
-/// backlogs count too, because settling one push may rewrite a whole bundle, and so do their outbound exchanges.
+/// outbound exchanges and backlogs count too. A backlog is costly because settling one push may rewrite a whole bundle.
 pub(super) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     if !txn.has(Feature::BoundedSessionEnd) {
         return count_within_limit(txn, nos, |no| ([keys::subscriptions(no)], 0));

@@ -148,7 +148,7 @@ impl App {
     }
 }
 
-/// The options with which a push is stored without decoding its message.
+/// Those options of a push that can be applied without decoding its message.
 #[derive(Clone, Copy, Default)]
 struct Plain<'a> {
     category: Option<&'a str>,

@@ -115,9 +115,9 @@ pub(crate) fn accept_with(
     let is_per_user =
         fallback.is_some() && rules::of(txn, app)?.is_some_and(|rules| rules.is_fallback_per_user);
     let named = is_per_user.then(|| names::in_audience(&push.audience));
-    // Frequency caps are applied when a wave is released. A large audience must then be split over several waves, which
-    // only a localized push can record. So a push whose category has a cap is localized. A staged push with a category
-    // is localized even without a cap, because one may be set before a later stage.
+    // A push whose category has a frequency cap is localized. That gives it waves, so the cap can be applied to a large
+    // audience over several entries. A staged push with a category is localized even without a cap, because a cap may
+    // be set before a later stage.
     let has_stages = push
         .options
         .release

@@ -53,7 +53,7 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));
     }
-    // If the terminal uses sign-ins, a change of its alias signs it out, even in an app where such a change normally
+    // If the terminal uses sign-ins, replacing or removing its alias signs it out, even in an app where that normally
     // signs nobody out. Otherwise the former user could log in and get the next user's session.
     let ends_sign_in = alias != row.attributes.alias
         && row.attributes.alias.is_some()

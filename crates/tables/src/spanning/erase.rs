@@ -23,7 +23,7 @@ use crate::{
 
 /// The maximum number of terminals that one `Erase` command deletes. Apply depends on this.
 pub(crate) const TERMINALS_MAX: usize = 64;
-/// The maximum number of a user's former terminals that one `Erase` command handles. Apply depends on this.
+/// The maximum number of former terminals that one `Erase` command takes from `abandoned`. Apply depends on this.
 const ABANDONED_MAX: usize = 256;
 
 impl Tables {

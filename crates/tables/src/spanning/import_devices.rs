@@ -1,7 +1,7 @@
 //! Imports the devices of another push service: terminals with their users, tags, profiles, addresses and opt-outs.
 //!
-//! Only the parts that differ from an id's [previous import](ImportedRow) are applied. A device's opt-outs also
-//! apply to the terminal that has its wake address, because one device can have several ids.
+//! Normally, only the parts that differ from an id's [previous import](ImportedRow) are applied. A device's opt-outs
+//! also apply to the terminal that has its wake address, because one device can have several ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,8 +15,8 @@ use crate::{
 const SKIPPED_MIN: u64 = 1 << 32;
 /// A clock that reads less than this, a day in 2020, has not been set.
 const PLAUSIBLE_FROM_MS: u64 = 1_600_000_000_000;
-/// A counter counts as ahead of the clock, or behind it, only if they differ by more than this. The time may be the
-/// start of an era, which [`Era::next`] advances by one second even if the clock is behind.
+/// The margin for comparing a counter with the clock. The start of an era may stand in for the clock, and [`Era::next`]
+/// starts an era at least one second after the previous one, even if the real clock is behind.
 const ERA_STEP_US: u64 = 1_000_000;
 const APPS_SKIPPED_MIN: u32 = 1 << 16;
 /// Terminal numbers are too scarce to be derived from the clock. Instead, 1/`TERMINALS_SKIPPED_OF` of the
