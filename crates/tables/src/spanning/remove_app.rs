@@ -80,8 +80,8 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
     }
     registry::remove(txn, app, &registered)?;
     ending::end_discarding_wills(txn, &temporary)?;
-    // Remove the id of each unregistered client. Its temporary number is freed later, in `Removal::Numbers`.
-    // A client whose session is only partly removed is retried in the next step.
+    // Remove the id of each unregistered client. A client whose session is only partly removed keeps its id, so that
+    // the next step finds it again.
     for (id, no) in ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered()) {
         match txn.get(&keys::session(no))? {
             Some(_) => is_last = false,
@@ -181,7 +181,7 @@ fn return_numbers(
     Ok(next)
 }
 
-/// Removes up to `limit` of the app's remaining rows, and returns whether none are left.
+/// Removes up to `limit` rows from the app's remaining key ranges, and returns `true` once it finds them all empty.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     let mut left = limit - users::forget_app(txn, app, limit)?;
     let of_terminals =

@@ -1,7 +1,7 @@
 //! Changes who is signed in on a terminal.
 //!
-//! A change is one command. So a push for the previous user either precedes it in the log and is settled by it, or
-//! follows it and does not select the terminal.
+//! A change is one command. So a push for the previous user either selects the terminal before the change and is
+//! settled by it, or does not select the terminal at all.
 
 use std::collections::BTreeSet;
 
@@ -40,8 +40,8 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
     }
 }
 
-/// Called after each command. If the app signs users out when an alias changes, signs out the users whose aliases the
-/// command has changed or removed. Also releases the pushes that waited for a user who now has a device.
+/// Called after each command. Signs the previous user out of each terminal whose alias changed, if the app asks for
+/// that. Also tries to release the pushes that waited for a user who now has a device.
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     // All terminals in `users_left` have the same app, because a command changes the terminals of only one.
@@ -146,8 +146,8 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
 }
 
 /// Ends the deliveries and the access of a terminal after a sign-in or sign-out, and returns how many pushes were
-/// settled at once. A terminal that never had a user keeps its quiet hours and its pushes by tag or id, because a first
-/// sign-in is taken to come from the person who already used it.
+/// settled at once. A terminal that has had no earlier user and no sign-out keeps its quiet hours and its pushes by tag
+/// or id, because a first sign-in is taken to come from the person who already used it.
 fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, StoreError> {
     // Keep `finish_command` from signing the terminal out again, which would revoke the new credential.
     txn.users_left.clear();

@@ -14,8 +14,8 @@ use crate::{
     terminal::{connected, departures, revocations::credential_date, sign_ins, wake_address},
 };
 
-/// Stops the delivery of these terminals' pending pushes, and ends their sessions without publishing the wills. Unless
-/// `everything` is set, only pushes to an alias are stopped. Returns how many pushes were settled at once.
+/// Stops these terminals' pending pushes, selected as in `cut_off_pushes`, and returns how many of those were settled
+/// at once. Then ends their sessions without publishing the wills.
 pub(super) fn end_deliveries(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -36,8 +36,8 @@ pub(super) fn end_deliveries(
     Ok(taken)
 }
 
-/// Stops the delivery of these terminals' pending pushes. Unless `everything` is set, only pushes to an alias are
-/// stopped. Returns how many were settled at once; the rest is deferred. Needs level 9.
+/// Stops these terminals' pending pushes, except unreleased ones to `all`. Without `everything`, stops only those that
+/// select them by alias or through `users`. Returns how many were settled at once, and defers the rest. Needs level 9.
 pub(super) fn cut_off_pushes(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -50,8 +50,8 @@ pub(super) fn cut_off_pushes(
     cut_off::record(txn, app, terminals, open, Cause::SignedOut { everything })
 }
 
-/// Revokes a terminal's credentials and inbox secret, removes its wake address unless that is native, and has its
-/// connection closed.
+/// Revokes a terminal's credentials and has its connection closed. Also removes its wake address and inbox secret,
+/// unless the address is native.
 pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(TerminalRow { app, id, attributes, .. }) = txn.read(&keys::terminal(no))? else { return Ok(()) };
     let row = sign_ins::row(txn, no)?;

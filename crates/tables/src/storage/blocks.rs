@@ -36,8 +36,7 @@ pub(crate) struct BlockSets {
 pub(crate) struct Reported {
     /// How many of the reporting terminals are in the audience.
     pub(crate) known: u64,
-    /// The reporting terminals in the audience that had not sent this receipt before. The caller must add them to the
-    /// stored set.
+    /// The reporting terminals in the audience that had not sent this receipt before.
     pub(crate) gained: RoaringBitmap,
 }
 

@@ -1,7 +1,7 @@
 //! Estimates how many rows a push to a topic writes, so that the proposer can limit such pushes in one log entry.
 //!
 //! Apply updates a filter's estimate when it adds a subscriber or reads the subscribers from the tables. A new leader
-//! loads all estimates in steps. The estimates affect only how commands are divided among entries.
+//! loads all estimates in steps. The estimates affect only how work is divided among commands and entries.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::storage::{
     value::decode_filter,
 };
 
-/// A filter with at most this many subscribers gets no estimate. `load` and `subscribed` apply this to each block.
+/// A filter with at most this many subscribers gets no estimate. `load` and `subscribed` also skip such small blocks.
 const FEW: u64 = 8;
 /// The highest cost of a filter's subscribers in one block, in rows. Further subscribers add no rows, because a broad
 /// push stores them in the block's bitmaps.
