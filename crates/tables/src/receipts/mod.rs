@@ -1,7 +1,7 @@
 //! Records receipts, and streams them to back-ends.
 //!
-//! Delivery receipts (`witnessed`) and application receipts (`reported`) are stored as `deltas`. API callers and
-//! `webhooks` read them as one `stream` per app.
+//! Delivery receipts (`witnessed`) and application receipts (`reported`) are stored as `deltas`, and are read as one
+//! `stream` per app. `webhooks` stores where that stream is posted.
 
 mod days;
 pub(super) mod deltas;

@@ -65,8 +65,8 @@ fn page(
     from: StreamCursor,
     limits: PageLimits,
 ) -> Result<ReceiptPage, StoreError> {
-    // Return nothing once the removal of the app has begun. The removal settles pending pushes as dropped
-    // even if they were written, so its receipts would be wrong.
+    // Return nothing once the app's removal has run its first step. The removal settles pending pushes as dropped even
+    // if they were written, so its receipts would be wrong.
     let removal = read::<AppRow>(tables, &keys::app(from.app()))?.and_then(|row| row.removal);
     if !matches!(removal, None | Some(Removal::Pending(PushId(0)))) {
         return Ok(ReceiptPage::empty(from));

@@ -70,8 +70,8 @@ fn read_page(
         }
     };
     // Unless receipts were purged, the scan stops once it has found as many as the push's counts imply. `sent` receipts
-    // cannot be counted like that, because a late acknowledgement lowers the count of sent terminals. If there are any,
-    // the scan also continues up to the time at which the push settled, after which none can follow.
+    // cannot be counted like that, because a late acknowledgement lowers the count of sent terminals. If that count is
+    // not 0, the scan also continues to the time when the push settled, because no `sent` receipt comes later.
     let (marks, sent) = (count_marks(tables, sets.id)?, counts.of(State::Sent));
     let all =
         counts.audience - counts.of(State::Pending) - sent + counts.reported.iter().sum::<u64>() + marks;

@@ -26,7 +26,7 @@ use crate::{
 /// How long posts are also signed with a replaced secret, so that receivers have time to switch to the new one.
 const OLD_SECRET_MS: u64 = 24 * 3_600 * 1_000;
 
-/// The most old secrets in use, since each lengthens every post's signature. Beyond this, the oldest are dropped.
+/// The maximum number of old secrets. Each lengthens every post's signature, so only the newest are kept.
 const OLD_SECRETS_MAX: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,8 +204,8 @@ pub(crate) fn skip(
     }
     let key = keys::webhook_skipped(app, place.feed());
     let before = txn.read::<SkippedItems>(&key)?.unwrap_or_default();
-    // A new leader may report the last skipped item again, and it must not count twice. Earlier items cannot
-    // be reported again, because the cursor advances in the same command as the count.
+    // A new leader may report the last skipped item again, and it must not count twice. Earlier items cannot be
+    // reported again, because this command also moves the cursor past them.
     if before.last != item {
         let last_at_ms = txn.now_ms();
         txn.put(key, &SkippedItems { count: before.count + 1, last_at_ms, last: item });

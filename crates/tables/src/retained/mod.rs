@@ -33,7 +33,7 @@ use crate::{Applied, Queue, Refusal, timers};
 /// retained message when they subscribe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Live {
-    /// The audience of the message's push, which is exactly the subscriptions made before this command.
+    /// The audience of the message's push, which is resolved in this command.
     Audience,
     /// The subscribers to which edges relay the message outside the log. They are not known exactly, so the message is
     /// offered to every subscription. A concurrent subscription may receive it twice, but never misses it.

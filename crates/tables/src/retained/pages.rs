@@ -56,7 +56,7 @@ impl Tables {
         })
     }
 
-    /// Returns the number of applied commands, which is the unit of `upto` in [`Tables::retained`].
+    /// Returns the current value of the command counter to which `upto` in [`Tables::retained`] refers.
     pub fn command_index(&self) -> u64 {
         self.view().head.commands
     }

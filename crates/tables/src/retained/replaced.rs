@@ -1,8 +1,8 @@
 //! Keeps a replaced or cleared retained message while a session's unfinished delivery refers to it ([MQTT-4.4.0-1]).
 //!
 //! From level 9, such a delivery *pins* its message. The message is copied only if it is replaced or cleared while it
-//! is pinned, and the copy is deleted with the last pin. An expired message is not copied. An app's copies count
-//! towards no quota, but take at most `retained_bytes_max`.
+//! is pinned, and the copy is deleted with the last pin. `ExpireRetained` makes no copy. An app's copies count towards
+//! no quota, but take at most `retained_bytes_max`.
 
 use cluster_proto::{
     AppId, Feature, LeaderMs, Message, PushId, TerminalNo, link::RetainedMessage, rows::RetainedRow,
@@ -56,9 +56,9 @@ impl Pin {
         delete(txn, self.id)
     }
 
-    /// Records that a connection resumes this QoS 1 delivery. The second time, the pin is removed instead.
-    /// The connection that resumed it first has then ended without a report. Its terminal may have
-    /// acknowledged both this message and a newer one on the topic, and must not get the older value again.
+    /// Records that a connection resumes this QoS 1 delivery, or removes the pin if an earlier one did. Reporting
+    /// unacknowledged deliveries resets the pin, so that earlier connection ended without such a report. Its terminal
+    /// may have acknowledged this message and a newer one on the topic, and must not get the older value again.
     pub(crate) fn resume(self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         match txn.read::<u32>(&self.key())? {
             Some(0) => txn.put(self.key(), &1u32),

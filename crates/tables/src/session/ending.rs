@@ -2,7 +2,7 @@
 //! and frees their temporary numbers.
 //!
 //! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no connection and
-//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that. In a
+//! cannot be resumed, and the rest of its removal is deferred. The terminal's next CONNECT must wait for that. In a
 //! remnant, `SessionRow::present` says whether the last connection may still be open. That matters because the
 //! remaining subscriptions still deliver to such a connection.
 
@@ -34,7 +34,7 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// How many sessions expire between two checks of the cost of their wills: `[below level 9, from level 9]`.
+/// How many sessions expire between two checks of the cost of their wills: `[at level 8, from level 9]`.
 const EXPIRED_TOGETHER: [usize; 2] = [256, 32];
 /// The cost in rows of ending a session that has at most `FEW_PARTS` subscriptions and exchanges.
 pub(super) const ROWS_PER_SESSION: usize = 16;

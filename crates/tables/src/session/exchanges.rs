@@ -13,10 +13,10 @@
 //!
 //! # Ordering
 //!
-//! A connection's steps and its end travel in different lanes, so an edge of version 0.2.0 may have a step
-//! applied after the end. Such a late step is ignored if another connection has taken over the session. It is
-//! also ignored if the session is detached and the row is in [`OutboundStage::Sent`], because the
-//! connection's end wrote that row, which is therefore newer than the step.
+//! A connection's steps and its end travel in different lanes. Newer edges report the end only after the steps are
+//! committed, but an edge of version 0.2.0 may have a step applied after the end. Such a late step is ignored if
+//! another connection has taken over the session. It is also ignored if the session is detached and the row is in
+//! [`OutboundStage::Sent`], because the connection's end wrote that row, which is therefore newer than the step.
 
 use std::collections::BTreeSet;
 
@@ -208,9 +208,9 @@ pub(super) fn resume_retained(
     Ok(())
 }
 
-/// Restores those of the `earlier` QoS 1 rows whose pushes quiet hours may be delaying. The last connection may not
-/// have resent or reported these pushes, but a connection before it wrote them. Without their rows, they would
-/// wrongly settle as never sent when they are withdrawn.
+/// Restores each of the `earlier` QoS 1 rows if quiet hours may be delaying its push. The last connection may not have
+/// resent or reported these pushes, but a connection before it wrote them. Without their rows, they would wrongly
+/// settle as never sent when they are withdrawn.
 fn keep_held(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -255,10 +255,10 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
     Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
-/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, as if PUBREC had arrived, so that their PUBLISH is not
-/// resent. This applies to the pushes in `taken`, which a logout has removed or which reached the terminal another way.
-/// From level 9, it also applies to pushes that have already settled for the terminal, which a logout does not list.
-/// Exchanges for shares and for retained messages are left unchanged.
+/// Moves a terminal's begun QoS 2 exchanges on to PUBREL, so that their PUBLISH is not resent. This applies to the
+/// pushes in `taken`, which a logout has removed or which reached the terminal another way. Below level 8, it skips
+/// those that `is_recalled` detects. From level 9, it also applies to pushes that have already settled for the
+/// terminal, which a logout does not list. Exchanges for shares and for retained messages are left unchanged.
 pub(crate) fn end_settled(
     txn: &mut Txn<'_>,
     no: TerminalNo,

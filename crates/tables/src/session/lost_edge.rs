@@ -26,8 +26,8 @@ use crate::{
     },
 };
 
-/// Below level 9: the maximum number of sessions that end, and of wills that are published, in the entry that
-/// declares their edge dead. The remaining ones are queued as due immediately.
+/// Below level 9, the entry that declares an edge dead ends at most this many sessions, and publishes at most this many
+/// wills of persistent sessions. The remaining ones are queued as due immediately.
 const ENDED_AT_ONCE_MAX: usize = 1_000;
 
 /// The maximum number of sessions between two checks of the budget. It is small because their wills may have large
