@@ -33,8 +33,8 @@ pub(super) enum Change {
         gained: RoaringBitmap,
         earlier: RoaringBitmap,
     },
-    /// The new value of an index row that holds a set of terminals, kept decoded until the entry ends. An empty set
-    /// deletes the row.
+    /// The new value of a row that holds a set of terminals, kept decoded until the entry ends. An empty set deletes
+    /// the row.
     Set(RoaringBitmap),
     /// The new value of a row of the filter index, kept decoded until the entry ends. A row without subscribers is
     /// deleted. Boxed, because it is rare and large.
@@ -57,14 +57,14 @@ pub(super) struct Changes {
 #[derive(Debug)]
 struct Row {
     change: Change,
-    /// Whether the database is known to lack the key. If so, deleting the row writes no tombstone.
+    /// Whether the database is known to lack the key, so that deleting the row needs no tombstone.
     is_new: bool,
     is_touched: bool,
 }
 
 impl Row {
     /// Returns whether the row was created and deleted again by log entries that have finished. Such rows are left out
-    /// of the sorted keys, or scans would have to skip more and more of them.
+    /// of the sorted keys, so that scans do not have to skip them.
     fn is_gone(&self) -> bool {
         self.is_new && !self.is_touched && matches!(self.change, Change::Delete)
     }
@@ -73,8 +73,8 @@ impl Row {
 /// The tag (first byte) of a key, and the index of its row in `Changes::rows`.
 type Place = (u8, usize);
 
-/// The sorted keys of one column family among the first `upto` of `Changes::rows`. Omits rows that were created and
-/// deleted again, and keys that fail `keys::may_be_scanned`.
+/// The sorted keys of one column family among the first `upto` of `Changes::rows`. It need not list rows that are gone
+/// (`Row::is_gone`), or keys that fail `keys::may_be_scanned`.
 #[derive(Debug, Default)]
 struct Ordered {
     places: BTreeMap<Key, usize>,
@@ -210,8 +210,8 @@ fn sort(rows: &IndexMap<Key, Row, RandomState>, places: &mut [Place]) {
 }
 
 impl Change {
-    /// Appends the change to `hashed`, the buffered input of `hash`; a long value skips the buffer. `Set` and `Filter`
-    /// are first encoded as a `Put` or `Delete`, and a `Union` then moves `gained` into `earlier`.
+    /// Appends the change to `hashed`, the buffered input of `hash`. A long value skips the buffer. A `Set` or `Filter`
+    /// becomes a `Put` or `Delete` first. Of a `Union`, only `gained` is hashed, and is then moved into `earlier`.
     fn end_entry(&mut self, key: &[u8], hashed: &mut Vec<u8>, hash: &mut Xxh3) {
         if matches!(self, Self::Set(_) | Self::Filter(_)) {
             *self = self.encode_chunk().map_or(Self::Delete, |bytes| Self::Put(bytes.into()));

@@ -287,7 +287,7 @@ pub(super) fn prefix(key: &[u8]) -> Prefix {
     std::array::from_fn(|at| key.get(at).copied().unwrap_or_default())
 }
 
-/// A consistent view of the database, which later writes do not change.
+/// The database as it was at one moment. Later writes do not change it.
 pub(crate) struct Snapshot<'a> {
     db: &'a Db,
     rocks: rocksdb::Snapshot<'a>,

@@ -1,8 +1,8 @@
 //! Remembers which backlogs were full recently, for reports, and which acknowledgements should be delayed because of
 //! them.
 //!
-//! None of this is stored, and apply never reads it. Each control node collects it from the entries that it has applied
-//! since it started.
+//! None of this is stored, and no result of apply depends on it. Each control node collects it from the entries that it
+//! has applied since it started.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -8,7 +8,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 
 use super::{db::Db, error::StoreError, keys::Family};
 
-/// A family is compacted in key ranges of about this size, which bounds the extra space and the time of one compaction.
+/// Roughly the bytes of table files in one key range. Compacting range by range limits the extra space and the time.
 pub(crate) const RANGE_LEN: u64 = 128 * 1024 * 1024;
 /// The fraction of blob files, oldest first, whose live blobs an automatic compaction moves. This is RocksDB's default.
 const BLOB_AGE_CUTOFF: f64 = 0.25;
@@ -71,7 +71,7 @@ impl Db {
         Ok(seconds.map(|seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)))
     }
 
-    /// Splits a family into key ranges of about [`RANGE_LEN`] bytes.
+    /// Splits a family into key ranges with about [`RANGE_LEN`] bytes of table files each. Blobs are not counted.
     pub(crate) fn ranges(&self, family: Family) -> Result<Vec<KeyRange>, StoreError> {
         let mut files = self.files(family)?;
         files.sort_by(|one, other| one.start_key.cmp(&other.start_key));

@@ -87,8 +87,8 @@ impl Tables {
         self.shared.full_backlogs.lock().since(since_ms)
     }
 
-    /// Returns the messages with push ids in `first..=last` that terminals have recently published into a
-    /// full backlog. Each comes with the milliseconds by which to delay its acknowledgement.
+    /// Returns the recent pushes in `first..=last` whose acknowledgement should be delayed because a backlog was full.
+    /// Each comes with its delay in milliseconds.
     pub fn delays(&self, first: PushId, last: PushId) -> Vec<(PushId, u16)> {
         self.shared.full_backlogs.lock().delays(first, last)
     }

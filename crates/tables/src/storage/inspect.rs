@@ -67,15 +67,15 @@ impl Tables {
         Family::ALL.into_iter().map(|family| Ok((family.name(), db.disk_usage(family)?))).collect()
     }
 
-    /// Compacts the whole database, as RocksDB eventually would. For benchmarks.
+    /// Compacts the whole database. For benchmarks.
     pub fn compact(&self) -> Result<(), StoreError> {
         let db = self.view().db.clone();
         db.compact()
     }
 }
 
-/// Hashes every key and value in order. Sets are re-encoded first, because their stored bytes may depend on the order
-/// in which the database merged them. The membership is skipped, because it belongs to Raft.
+/// Hashes every key and value in order. The values of `Family::Sets` are re-encoded first, because their stored bytes
+/// may depend on the order of merges. The membership is skipped, because it belongs to Raft.
 fn digest(tables: &Snapshot<'_>) -> Result<u128, StoreError> {
     let mut hash = Xxh3::new();
     let mut damaged = None;

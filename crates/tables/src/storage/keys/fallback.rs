@@ -19,7 +19,7 @@ pub(crate) fn deadlines() -> Key {
     Builder::new(tag::FALLBACK_DEADLINE).done()
 }
 
-/// (time, push, ordinal) → a fallback deadline of the push that is due at that time.
+/// (due time, push, ordinal) → one of the push's fallback deadlines.
 pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
     Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
 }
@@ -48,8 +48,8 @@ pub(crate) fn deadline_push_of(key: &[u8]) -> Option<PushId> {
     key.get(9..)?.first_chunk().map(|bytes| PushId(u64::from_be_bytes(*bytes)))
 }
 
-/// The log time at which fallback deadlines last restarted, after a restore or lost entries. `u64::MAX` requests a
-/// restart at the next entry that has a time.
+/// The log time at which fallback deadlines last restarted, after a restore or lost entries. `u64::MAX` means that they
+/// will restart as soon as an entry with commands is applied.
 pub(crate) fn deadlines_restarted() -> Key {
     Builder::new(tag::DEADLINES_RESTARTED).done()
 }
@@ -74,8 +74,8 @@ pub(crate) fn next_hand_over(app: AppId) -> Key {
     Builder::new(tag::HAND_OVER_COUNT).u32(app.0).done()
 }
 
-/// (app, collapse key, terminal, push): the push has a fallback deadline that is still to be processed. Laid out like a
-/// `collapse_key` key.
+/// (app, collapse key, terminal, push): the push has a fallback deadline that is still to be processed. A broad push
+/// has a single row, under a reserved terminal number.
 pub(crate) fn fallback_key(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
     Builder::new(tag::FALLBACK_KEY).u32(app.0).text(key).u32(no.0).u64(push.0).done()
 }
@@ -86,7 +86,7 @@ pub(crate) fn fallback_key_beside(other: &[u8], no: TerminalNo, push: PushId) ->
     Builder(Key::from(&other[..prefix_len])).u32(no.0).u64(push.0).done()
 }
 
-/// terminal → the number of the command at which its last user left.
+/// terminal → the number of the command at which its last user left. Written only once any push has had a fallback.
 pub(crate) fn user_left(no: TerminalNo) -> Key {
     Builder::new(tag::USER_LEFT).u32(no.0).done()
 }
