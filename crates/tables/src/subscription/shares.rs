@@ -110,8 +110,8 @@ pub(super) fn join(
     Ok(())
 }
 
-/// Removes a member. Returns the share, and whether that was its last member: the caller must then settle the share's
-/// pushes and free its number.
+/// Removes a member. Returns the share, and whether that was its last member. If it was, the caller must settle the
+/// share's pushes and free its number.
 pub(super) fn leave(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -7,7 +7,7 @@ use cluster_proto::{AppId, TerminalId, TerminalNo, audience::OptOut, rows::Termi
 use super::{categories, opt_out};
 use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
 
-/// The categories of some opt-out lists. `None` is the general list.
+/// A set of opt-out lists, each identified by its category. `None` is the general list.
 pub(crate) type Lists = BTreeSet<Option<String>>;
 
 /// The lists that each terminal joins.

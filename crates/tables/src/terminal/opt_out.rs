@@ -4,9 +4,9 @@
 //! on the list matches all its Unicode [spellings]. Besides this general list, each of the app's [categories]
 //! has its own list.
 //!
-//! An opt-out takes effect at once. An opt-in must first check each terminal against the rest of the list,
-//! because the list may have both its id and its alias. For an alias with many terminals, those checks are
-//! [deferred](crate::deferred).
+//! An opt-out takes effect at once, except that below level 9 one for a category may be [deferred](crate::deferred). An
+//! opt-in must first check each terminal against the rest of the list, because the list may have both its id and its
+//! alias. Checks that exceed the entry budget are deferred.
 
 use std::collections::BTreeSet;
 
@@ -77,8 +77,8 @@ impl Tables {
     pub fn may_decline(&self, app: AppId, no: TerminalNo) -> bool {
         no.is_registered()
             && self.query(|view| {
-                // While any work is deferred, assume that the terminal has opted out of a category. That work may not
-                // have stored its categories yet.
+                // Deferred work may not have stored this terminal's categories yet. So while any work is deferred,
+                // assume that the terminal has opted out of a category.
                 let has_category = view.agreed.has_categories
                     && (view.agreed.deferred.items > 0 || categories::has_any(view, app, no)?);
                 Ok(has_category || !among(view, app, &TerminalSet::one(no))?.is_empty())

@@ -1,7 +1,7 @@
 //! Stores which login identity owns each terminal id.
 //!
-//! Devices may log in with a new id each time, which would grow the table without bound. So the owner of an
-//! unregistered id is queued for a later check, which removes the owner if the id is no longer used. Logins
+//! Devices may log in with a new id each time, which would grow the table without bound. So a login that gives an
+//! unregistered id its first owner queues a later check, which removes the owner if the id is no longer used. Logins
 //! with unregistered ids perform the checks that are due, a few at a time.
 
 use cluster_proto::{
@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-/// The most owners that one login checks for removal. A login queues at most one check, so this keeps up even if most
-/// checks find a session and are queued again.
+/// The most owners that one login checks for removal. A login adds at most one owner to the queue, so the checks keep
+/// up even if most of them find a session and must be repeated later.
 const CHECKS_PER_LOGIN: usize = 16;
 
 impl Tables {
@@ -107,7 +107,7 @@ pub(crate) fn prove(txn: &mut Txn<'_>, app: AppId, ids: &[TerminalId]) -> Result
 
 /// Replaces or removes a terminal's owner at an operator's request. Unless the owner stays the same or the id becomes
 /// shared, also removes the wake address and the inbox secret, so that the previous device can neither be woken nor
-/// read the inbox.
+/// read the inbox. Two users with the same name count as the same owner, even if their realms differ.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     app: AppId,

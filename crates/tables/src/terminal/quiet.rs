@@ -34,7 +34,7 @@ impl Tables {
         (view.profile_changes.count(), count.and_then(|count| view.profile_changes.after(count)))
     }
 
-    /// Returns those of `terminals` that are in their quiet hours, or in the `extra_minutes` after them.
+    /// Returns those of `terminals` that are in their quiet hours, which are extended by up to `extra_minutes`.
     pub fn quiet_among(
         &self,
         app: AppId,

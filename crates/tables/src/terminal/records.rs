@@ -23,8 +23,8 @@ use crate::{
 
 /// The cost, in rows, of applying a record to one device. Apply depends on this.
 const ROWS_PER_DEVICE: usize = 4;
-/// A user with up to this many devices has them updated at once, even if the entry's budget is spent. It also limits
-/// the devices that `profile_of` reads. Apply depends on this.
+/// If a user has at most this many devices, they are updated at once, even if the entry's budget is spent. This number
+/// also limits the devices that `profile_of` reads. Apply depends on this.
 const FEW_DEVICES: u64 = 8;
 
 impl Tables {

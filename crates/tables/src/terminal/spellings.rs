@@ -1,8 +1,8 @@
 //! Finds the spellings of an alias or tag that differ only in Unicode normalisation.
 //!
-//! Names are stored as they were given. The composed and the decomposed spelling can be computed from any other. A
-//! *mixed* spelling, which is neither, cannot be computed, so from level 8 on such aliases are indexed under their
-//! composed spelling.
+//! Terminals and the general opt-out list store aliases as they were given. The composed and the decomposed spelling
+//! can be computed from any other. A *mixed* spelling, which is neither, cannot be computed, so from level 8 on it is
+//! indexed under the composed spelling.
 
 use std::collections::BTreeSet;
 

@@ -32,7 +32,7 @@ pub(crate) fn is_recorded(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreEr
     Ok(txn.read::<u64>(&keys::abandoned_by(no))?.is_some())
 }
 
-/// Returns up to `limit` of the terminals that are recorded for a user, and removes the user from their rows.
+/// Returns up to `limit` of the terminals that are recorded for a user, and forgets that the user left them.
 pub(crate) fn take(
     txn: &mut Txn<'_>,
     app: AppId,

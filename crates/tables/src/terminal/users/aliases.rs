@@ -109,7 +109,7 @@ pub(in crate::terminal) fn add(
     Ok(row.user)
 }
 
-/// Changes the counts of an alias, and removes it once nothing refers to its number.
+/// Changes the counts of an alias. If that leaves the alias unused, removes it, unless the app has frequency caps.
 pub(in crate::terminal) fn update(
     txn: &mut Txn<'_>,
     app: AppId,
