@@ -1,5 +1,5 @@
-//! Remembers the first row of each key range that is deleted from the front: queues, long backlogs, and the rows of a
-//! deleted app.
+//! Remembers where each *queue* starts. Here a queue is any key range whose rows are deleted from the front, such as
+//! due work, a terminal's backlog, or the rows of a deleted app.
 //!
 //! RocksDB keeps a tombstone for every deleted row until a compaction, which may be long in coming. A scan must skip
 //! all tombstones before the first row, and the leader scans the queues of due work five times a second. So scans start

@@ -89,8 +89,8 @@ pub(crate) struct Txn<'a> {
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The late audience of a push as the leader has resolved it, if the current command carries one.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
-    /// The pushes that wait for a device of a user (`keys::waiting_for_device`) to whom the current command has given
-    /// one. Apply tries to release them when the command ends.
+    /// The pushes that were waiting for a user to get a device (`keys::waiting_for_device`), for the users who got one
+    /// in the current command. Apply tries to release these pushes when the command ends.
     pub(crate) users_found: Vec<PushId>,
     /// The app and first push id of the last `keys::span` row that this transaction has found or written. Further
     /// pushes in that span skip the lookup.
@@ -131,7 +131,7 @@ pub(crate) struct Outcome {
     pub(super) changes_settings: bool,
     /// The prefixes of the owed rows that changed.
     pub(super) owed: Vec<Prefix>,
-    /// The first written key of each queue that gained rows.
+    /// The lowest key that was written in each queue (see `keys::queue_of`).
     pub(super) queued: Vec<Key>,
     pub(super) tally: Tally,
     pub(super) young: YoungChanges,
@@ -203,7 +203,7 @@ impl<'a> Txn<'a> {
         self.now_ms().saturating_add(true_s.saturating_mul(1_000).saturating_sub(self.true_ms()))
     }
 
-    /// Converts a counter of [`Head`] to a push id of this partition.
+    /// Converts a push counter, such as `last_push` of [`Head`], to a push id of this partition.
     pub(crate) fn push_id(&self, counter: u64) -> PushId {
         PushId::new(self.agreed.partition, counter)
     }
@@ -474,7 +474,7 @@ impl<'a> Txn<'a> {
         Ok(self.load(key)?.as_deref().map(look))
     }
 
-    /// Returns the committed value of a row that is not in the cache's young generation, and caches it there.
+    /// Returns the committed value of a row for which `RowCache::recent` found nothing, and updates the row cache.
     fn load(&self, key: &Key) -> Result<Option<Value>, StoreError> {
         let mut cache = self.work.stored.borrow_mut();
         if let Some(known) = cache.promote(key) {

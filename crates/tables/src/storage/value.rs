@@ -1,7 +1,7 @@
 //! Encodes and decodes stored values.
 //!
 //! Most values are a version byte followed by postcard. Some, such as bitmaps and receipt rows, have their own formats.
-//! The layouts are defined in [`cluster_proto::rows`].
+//! Most of the stored types are defined in `cluster_proto`.
 
 use cluster_proto::{
     AppId, Qos, TerminalId, TerminalNo,

@@ -16,7 +16,7 @@ pub(crate) struct Marks {
     pub(crate) no_local: bool,
 }
 
-/// Adds a subscriber (a session or a share) to the index of a non-shared filter, or updates its flags.
+/// Adds a session or a share to the subscribers of `filter`, or updates its flags. `filter` has no `$share/NAME/`.
 pub(super) fn index(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -39,7 +39,7 @@ pub(super) fn index(
     Ok(())
 }
 
-/// Removes a subscriber from the index of a non-shared filter.
+/// Removes a session or a share from the subscribers of `filter`, which has no `$share/NAME/`.
 pub(super) fn unindex(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, filter: &str) -> Result<(), StoreError> {
     let chunk = chunk_mut(txn, app, filter, no)?;
     for set in [&mut chunk.any, &mut chunk.qos0, &mut chunk.no_local] {

@@ -39,10 +39,10 @@ pub(crate) struct Agreed {
     pub(crate) erasing_apps: u32,
     /// Whether any app, user or terminal has ever had quiet hours.
     pub(crate) has_quiet_hours: bool,
-    /// An upper bound on the ids of the pushes that are logged as possibly written to a connection that has since
-    /// ended. Later pushes need no lookup of `keys::lost_connections`.
+    /// An upper bound on the ids of the pushes that are logged as possibly written without being acknowledged.
+    /// Later pushes need no lookup of those records (see `push::sets::written`).
     pub(crate) written_upto: PushId,
-    /// Whether fallback deadlines restart at the next entry with commands. Raft's own entries carry no time.
+    /// Whether fallback deadlines restart at the next entry with commands. Only such entries advance log time.
     pub(crate) must_restart_deadlines: bool,
     /// A copy of the row that all queues of deferred work share.
     pub(crate) deferred: DeferredRow,

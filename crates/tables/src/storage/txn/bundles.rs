@@ -24,10 +24,10 @@ use crate::storage::{
 
 // Apply depends on these four constants.
 
-/// The most bytes of messages in a bundle. They share a row, so reading one message reads them all. A single
-/// larger message gets a bundle to itself.
+/// The approximate limit on the bytes of a bundle's messages. They share a row, so reading one message reads them all.
+/// A single larger message gets a bundle to itself.
 const MESSAGES_LEN_MAX: usize = 16 * 1024;
-/// When the oldest young bundle reaches this age, apply files the bundles that are at least half as old.
+/// When the oldest young bundle reaches this age, apply starts to file those that are at least half as old.
 const YOUNG_MS: u64 = 2_000;
 /// The approximate limit on the owed rows that one entry writes when it files bundles because of their age. Many are
 /// written together, because sorted rows are cheaper to write. An entry that has added more terminals than this to
