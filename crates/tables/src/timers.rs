@@ -42,8 +42,8 @@ const ROWS_PER_INDEXED: usize = 3;
 #[derive(Debug, Default)]
 pub struct DueApps {
     apps: BTreeSet<AppId>,
-    /// The time up to which the last search read the queue. The next search scans on from there, to avoid the
-    /// tombstones among earlier items. Those arise because the apps take turns, which removes items out of order.
+    /// The `before_ms` of the last search. The next search scans from there, to avoid the tombstones among earlier
+    /// items. Those arise because the apps take turns, which removes items out of order.
     searched_ms: u64,
     /// Which page of `APPS_SEARCHED_MAX` apps was checked last, in a cluster with too many apps for one search.
     round: usize,

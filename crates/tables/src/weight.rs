@@ -133,8 +133,8 @@ pub fn weight(body: &CommandBody) -> u64 {
             bundle.pushes.heads().enumerate().map(of_push).sum()
         }
         Body::RecordReceipts { items, steps } => {
-            // A `NotWritten` receipt may complete a withdrawal. Apply then also reads the reason for the withdrawal and
-            // whether another connection wrote the push.
+            // A `NotWritten` receipt may complete a withdrawal. Apply then also reads whether an earlier connection may
+            // have written the push.
             let withdrawals = items.iter().filter(|item| item.outcome == Outcome::NotWritten).count() as u64;
             items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + (withdrawals + len(steps)) * SMALL
         }
@@ -369,7 +369,7 @@ fn of_wake(change: &WakeChange) -> u64 {
     }
 }
 
-/// Returns what a receipt for these terminals adds to the [`weight`] of its command.
+/// Returns what a set of terminals, such as that of a receipt, adds to the [`weight`] of its command.
 pub fn weight_of_set(set: &TerminalSet) -> u64 {
     of_set(set)
 }

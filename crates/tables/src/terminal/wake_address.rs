@@ -175,8 +175,8 @@ pub(crate) fn put(
     Ok(previous)
 }
 
-/// If a terminal's last address was native, returns the terminals that have since taken over that address, in order.
-/// They are all the same device.
+/// If another terminal took this terminal's last address, and that address was native, returns the later terminals of
+/// the same device, in order.
 pub(crate) fn successors(
     tables: &impl Read,
     app: AppId,
@@ -243,7 +243,7 @@ fn is_native(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
         && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| row.address.is_native()))
 }
 
-/// Like [`forget_user`], and also prevents the previous user's credentials from registering an address again.
+/// Like [`forget_user`]. From level 8, also prevents the previous user's credentials from registering an address.
 pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if txn.has(Feature::SignIns)
         && let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(no))?

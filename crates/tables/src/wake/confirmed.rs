@@ -17,8 +17,8 @@ use crate::{
     storage::{error::StoreError, keys, txn::Txn},
 };
 
-/// Settles each push as delivered for its terminal, if a wake by webhook may have carried the message. A wake with only
-/// a signal does not count, because its terminal must still be able to fetch the push.
+/// Settles each push as delivered for its terminal, if the terminal is woken by webhook and may already have the
+/// message. A wake without the message is not enough, because the terminal must still be able to fetch the push.
 pub(super) fn record(
     txn: &mut Txn<'_>,
     app: AppId,

@@ -266,7 +266,7 @@ impl Generator {
         audience::expression(&mut self.rng, 3, &mut terminal, &mut push)
     }
 
-    /// Returns a random set of connected terminals, with both registered and temporary numbers.
+    /// Returns random terminal numbers, both registered and temporary, for an audience to treat as online.
     pub fn some_online(&mut self) -> TerminalSet {
         let registered = (1..=REGISTERED + ANONYMOUS).map(TerminalNo);
         let temporary = (0..ANONYMOUS).map(|n| TerminalNo(TerminalNo::UNREGISTERED_FIRST.0 + n));
@@ -307,7 +307,7 @@ impl Generator {
         some
     }
 
-    /// Returns one step of a collapse, as the leader would propose it, sometimes with outdated information.
+    /// Returns one step of a collapse, which reports a random part of the affected terminals as in flight.
     fn collapse(&mut self) -> CommandBody {
         let marked = self.tables.pushes_with_older_to_replace(9);
         let by = marked.choose(&mut self.rng).copied().unwrap_or_else(|| self.push());

@@ -52,7 +52,7 @@ impl Generator {
         Inbound { no, bind_no, packet_id: self.rng.random_range(1..3) }
     }
 
-    /// Returns a bundle of two QoS 2 messages, of which the first is retained, and some PUBRELs. Needs level 9.
+    /// Returns a bundle of two messages with inbound exchanges, and a command with some PUBRELs. Needs level 9.
     pub(super) fn bundled_exchanges(&mut self) -> [Command; 2] {
         let first = self.inbound();
         let second = Inbound { packet_id: 3, ..first };

@@ -142,8 +142,8 @@ impl Generator {
         (position, batch)
     }
 
-    /// In every 20th entry, returns commands that release the waiting pushes and accept a new one. They carry
-    /// late audiences that are already resolved, as the leader would propose them. Uses no randomness.
+    /// In every 20th entry, returns commands that release the waiting pushes and accept a new one. Late audiences are
+    /// resolved in advance, as the leader does it. Uses no randomness.
     fn resolved(&self, at_ms: u64) -> Vec<CommandBody> {
         let mut push =
             accept(message(PushKind::Identity, "a", None), Audience::Users(Box::new(Audience::All)));
@@ -437,7 +437,7 @@ impl Generator {
     }
 }
 
-/// Returns an `IfUnchanged` command. For odd values of `turn`, its revision is outdated.
+/// Returns an `IfUnchanged` command. For odd values of `turn`, it is refused if the settings were ever edited.
 fn edit(turn: u64) -> CommandBody {
     let (action, app, what) = ("app.update".to_owned(), String::new(), turn.to_string());
     let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };

@@ -13,7 +13,7 @@ use super::{
     store::{accept, set},
 };
 
-/// Returns one command for profiles and one for categories, each kind in turn.
+/// Returns one command for profiles and one for categories. Successive values of `turn` cycle through the kinds.
 pub(crate) fn changes(turn: u64) -> [CommandBody; 2] {
     [profile(turn), category(turn)]
 }

@@ -112,7 +112,7 @@ pub(super) fn follow(
 pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
     let user = aliases::add(txn, app, alias, 0)?;
     let former = FormerUser { app, user, alias: alias.to_owned() };
-    // `keys::departure` has no app, so a user of another app may already use this made-up terminal number.
+    // `keys::departure` has no app, so users of other apps may have taken some of the made-up terminal numbers.
     let last_push = txn.push_id(txn.head.last_push);
     for no in (0..).take(PROBES_MAX).map(|attempt: u32| {
         TerminalNo(NO_TERMINAL_FIRST | user.wrapping_add(attempt.wrapping_mul(PROBE_STEP)))
@@ -122,7 +122,7 @@ pub(crate) fn reserve_number(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Resu
             break;
         }
     }
-    // This removes the alias again if nothing was recorded.
+    // This removes the alias again if nothing refers to its number.
     aliases::update(txn, app, alias, |_| ())?;
     Ok(user)
 }
