@@ -60,8 +60,7 @@ pub(super) enum Waiting {
     Loss(LossNo),
     /// A step of a periodic task.
     PeriodicTask(PeriodicTask),
-    /// A step of a periodic task whose next step follows as soon as this command is applied: the last command for one
-    /// page of a search, or the release of one push whose audience is costly to resolve.
+    /// Like `PeriodicTask`, but the task's next step starts as soon as this command is applied.
     Page(PeriodicTask),
     /// See [`Output::propose_until_applied`].
     Retried(Box<(Command, Waiting)>),

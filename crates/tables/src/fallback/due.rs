@@ -103,7 +103,7 @@ fn take(
     deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }
 
-/// Hands over, postpones or skips up to `limit` terminals of a deadline, and returns the cost in terminals.
+/// Hands over, postpones or skips a deadline's next terminals, and returns the cost, which is about `limit` at most.
 fn process(
     txn: &mut Txn<'_>,
     due_ms: u64,

@@ -21,7 +21,7 @@ pub(crate) const BUNDLE_LEN_MAX: usize = 64;
 /// The bytes to allocate per push when encoding a bundle: the usual size with its terminals and an idempotency key.
 const SLOT_ROOM: usize = 72;
 
-/// The form in which a bundle is stored if it has attributes.
+/// The form in which a bundle is stored if it has `BundleAttributes`.
 type WithAttributes = (BundleRow, BundleAttributes);
 
 /// What is stored under the key of a push.

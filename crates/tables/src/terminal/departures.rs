@@ -18,7 +18,7 @@ pub(crate) const KEPT_MS: u64 = 300_000;
 /// The terminals that a user has left since a given log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// The terminals that must not get an earlier push that selected them by alias.
+    /// The terminals that must not get an earlier push that selected them by alias or through `users`.
     pub(crate) left: RoaringBitmap,
     /// The terminals that must not get any earlier push, because a sign-out stopped all their pushes.
     pub(crate) signed_out: RoaringBitmap,

@@ -20,7 +20,7 @@ pub(super) enum Extras {
 }
 
 impl Extras {
-    /// Reads the user properties of a CONNECT.
+    /// Returns the extras that a CONNECT's user properties ask for.
     pub(super) fn asked(properties: &[(String, String)]) -> Self {
         let asked = |(name, value): &(String, String)| match (name.as_str(), value.as_str()) {
             (METADATA_PROPERTY, "1") => Self::Metadata,

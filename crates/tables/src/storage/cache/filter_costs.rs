@@ -17,7 +17,7 @@ use crate::storage::{
     value::decode_filter,
 };
 
-/// A filter with at most this many subscribers gets no estimate. `load` and `subscribed` also skip such small blocks.
+/// A filter with at most this many subscribers gets no estimate. `load` and `subscribed` apply the limit per block.
 const FEW: u64 = 8;
 /// The highest cost of a filter's subscribers in one block, in rows. Further subscribers add no rows, because a broad
 /// push stores them in the block's bitmaps.
