@@ -87,8 +87,8 @@ fn is_of_another(tables: &Tables, login: &Login) -> bool {
     login.claimant.take(row.as_ref().map(|row| &row.owner)).is_none()
 }
 
-/// Admits a login unless its terminal belongs to another owner. Any update of the terminal's owner, attributes or
-/// registration is committed first.
+/// Refuses a login whose terminal belongs to another owner. Otherwise admits the login, once any update of the
+/// terminal's owner, attributes or registration has been committed.
 fn check_owner(
     cx: &mut Context,
     roster: &Roster,

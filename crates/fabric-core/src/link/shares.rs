@@ -306,8 +306,8 @@ impl ShareTurns {
         held
     }
 
-    /// Returns each terminal that holds pushes but is not a connected member of any share, with its pushes as
-    /// (push, share). This includes the shares that [`Self::hold_for_share`] has recorded.
+    /// Returns each holder that is not a connected member of any share, with its pushes as (push, share). A holder is
+    /// a terminal, or the share itself after [`Self::hold_for_share`].
     pub fn disconnected_holders(&self) -> Vec<(TerminalNo, Vec<(PushId, TerminalNo)>)> {
         let absent = self.members.iter().filter(|(_, m)| m.shares.is_empty() && !m.held.is_empty());
         absent.map(|(no, m)| (*no, m.held.iter().copied().collect())).collect()

@@ -43,7 +43,7 @@ use crate::storage::{
 const BY_ROWS_MAX: u64 = stale_rows::AT_ONCE_MAX;
 
 /// A command stops prefetching at this many rows, which need about 30 MiB. When all terminals of an edge reconnect, one
-/// batch of receipts names about 100,000.
+/// batch of receipts settles about 100,000 rows.
 const TAKEN_ROWS_MAX: usize = 256 * 1024;
 
 /// Identifies a group of terminals: those of one push and block that move to one state. A command prefetches rows for

@@ -76,7 +76,7 @@ impl Tables {
         self.shared.waits_since.lock().map(|since| since.elapsed())
     }
 
-    /// Returns and resets the counts by app and receipt kind: of pushes for `Accepted`, and otherwise of terminals.
+    /// Returns how many terminals got each kind of receipt since the last call, by app. `Accepted` counts pushes.
     pub fn take_tally(&self) -> Vec<(AppId, ReceiptKind, u64)> {
         let tally = std::mem::take(&mut *self.shared.tally.lock());
         tally.into_iter().map(|((app, kind), count)| (app, ReceiptKind::from_code(kind), count)).collect()

@@ -50,7 +50,7 @@ fn a_takeover_of_a_client_with_a_temporary_number_leaves_one_connection() {
     assert_eq!(w.leader.roster.presence().connected(APP), 1);
 }
 
-/// A push refers to the temporary number, so the number stays assigned to this client.
+/// Here a push refers to the temporary number, so the client keeps that number through the takeover.
 #[test]
 fn a_replaced_connection_with_a_temporary_number_is_not_restored() {
     let mut w = World::new();
