@@ -302,7 +302,7 @@ pub struct Delivery<M> {
     pub alias: Option<Alias>,
     /// The push id to write as the user property [`super::size::PUSH_PROPERTY`], for MQTT 5.
     pub push: Option<PushId>,
-    /// See [`super::size::OwnProperties::masks_metadata`].
+    /// Whether to write an empty metadata property first, so that the sender's own cannot pass for the edge's.
     pub masks_metadata: bool,
     /// The push id. Unlike `push`, it is set even if the terminal has not requested push ids. It is 0 for a
     /// retained message or a message without status.

@@ -5,14 +5,14 @@
 //!
 //! In a sparse block, a terminal has an owed row exactly as long as it is pending. So if every terminal of a
 //! receipt has a row, it is enough to delete the rows and add the terminals to the stored set of their new
-//! state. The rows of one terminal are adjacent, so the rows for a whole command are *taken* (looked up and
-//! deleted) in one pass, before anything is settled.
+//! state. The rows of one terminal are adjacent, so a command first *takes* (looks up and deletes) its rows in one
+//! pass. A row that this pass skips, such as that of a receipt with one terminal, is taken when it is settled.
 //!
 //! If the sets are already in memory, using them is cheaper still. So the choice of path depends on the
 //! cache, which differs between control nodes. Both paths must make the same changes (I8), and they do,
 //! because:
 //!
-//! - The rows of one receipt in one block are taken all or not at all, and a row that two receipts name is not taken.
+//! - The rows of one receipt in one block are taken all or not at all. The pass skips a row that two receipts name.
 //! - A terminal whose row was taken is settled by the same command, and settling through the sets deletes that row too.
 //! - If a row is missing, the block's sets are read, and used for the rest of the command.
 //!

@@ -46,7 +46,7 @@ fn results(sent: &[Sent]) -> [PublishResult; 4] {
     [0, 1, 2, 3].map(|index| each.get(index))
 }
 
-/// Returns the push ids of each frame that has any.
+/// Returns the push ids of each `Bundle` or `Timed` frame.
 fn frames(sent: &[Sent]) -> Vec<Vec<u64>> {
     let ids = |sent: &Sent| match sent {
         Sent::Deliver(Deliver::Bundle(all)) => Some(all.pushes.heads().map(|it| it.push.0).collect()),
