@@ -20,7 +20,7 @@ use super::{
 use crate::{Applied, Refusal};
 
 impl Tables {
-    /// Returns up to `limit` of an app's saved audiences whose names follow `after`, sorted by name.
+    /// Returns up to `limit` (at least 1) of an app's saved audiences whose names follow `after`, sorted by name.
     pub fn saved_audiences(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, Audience)> {
         self.query(|view| {
             let from = keys::after(keys::saved_audience(app, after));

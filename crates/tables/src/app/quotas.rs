@@ -52,7 +52,7 @@ impl Tables {
         self.view().app(app).map(|row| row.quotas).unwrap_or_default()
     }
 
-    /// Returns the quotas of every app that has any.
+    /// Returns the `Quotas` of every app that has any. Limits on subscriptions are stored separately.
     pub fn quotas(&self) -> BTreeMap<AppId, Quotas> {
         let view = self.view();
         let quotas = view.apps.iter().map(|(app, row)| (*app, row.quotas));

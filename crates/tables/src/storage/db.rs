@@ -220,7 +220,7 @@ pub(crate) struct Steps<'a> {
     rows: DBRawIterator<'a>,
     /// The prefix of the last seek.
     at: Option<Prefix>,
-    /// The iterator is in prefix mode, where rows are ordered only within one prefix.
+    /// Whether the iterator is in prefix mode, where rows are ordered only within one prefix.
     is_by_prefix: bool,
 }
 

@@ -345,7 +345,7 @@ fn a_stage_that_waits_for_the_edges_does_not_hold_up_later_releases() {
     assert_eq!((phase(&w, staged), waves(&w, &later).len()), (ReleasePhase::Waiting, 2));
 }
 
-/// Sends a push with a late audience, a local time and a fallback. The push's expiry must first release its last wave.
+/// Sends a push with a late audience, a local time and a fallback. Apply releases it once more when it expires.
 fn at_local_time(w: &mut World, aliases: usize) -> PushId {
     let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
     w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));

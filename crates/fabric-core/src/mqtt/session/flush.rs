@@ -389,7 +389,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn waiting(&self, queued: Queued<M>) -> Waiting<M> {
         let qos = self.qos_of(&queued);
         // Clear DUP for a QoS 2 push of a persistent session. Its exchange is committed before the PUBLISH is written,
-        // so a push without an exchange to resume was never sent.
+        // so a push without an exchange to resume was never sent with QoS 2 in this session.
         let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_persistent());
         let metadata = match self.extras.metadata_of(queued.head.id()) {
             Metadata::Missing if queued.message.as_ref().is_some_and(M::has_metadata) => Metadata::Ready,
