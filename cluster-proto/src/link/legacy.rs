@@ -107,7 +107,7 @@ impl ForLevel for SessionReply {
                     service.take_if(|service| service.since() > level);
                 }
             }
-            // An older edge cannot give a connection a number, so the leader disconnects the client instead.
+            // An older edge learns a terminal number only when it binds, so the leader disconnects the client instead.
             Registered(_) if !level.has(Feature::LiveRegistration) => return None,
             _ => {}
         }

@@ -144,7 +144,7 @@ impl Settling {
     }
 }
 
-/// Drops earlier leaders' QoS 0 pushes for offline or quiet terminals, and records the pushes as handed to bound ones.
+/// Drops earlier leaders' QoS 0 pushes for terminals offline or in quiet hours. Marks them handed to bound terminals.
 fn drop_offline(
     cx: &mut Context,
     flight: &mut InFlightPushes<'_>,

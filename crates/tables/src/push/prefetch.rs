@@ -201,7 +201,7 @@ impl Wanted {
     }
 }
 
-/// An owed row to take. Rows sort in the order of their keys.
+/// An owed row that `Wanted::take` may delete. Rows sort in the order of their keys.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
     no: u32,
