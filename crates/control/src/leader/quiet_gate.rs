@@ -173,7 +173,7 @@ impl QuietGate {
 ///
 /// A begun QoS 2 exchange is kept, because the terminal may hold its packet id; so are the pushes before it (I12). A
 /// push's QoS 1 copy is also kept if its QoS 2 copy has the stage `Received`. A recall may have set that stage, and the
-/// edge abandons a recalled push only if it is told of both copies.
+/// edge abandons a recalled push only if the leader sends both copies.
 pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
     if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.log_ms) {
         return;

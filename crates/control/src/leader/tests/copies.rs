@@ -1,4 +1,4 @@
-//! Tests whether an edge is told the Subscription Identifier of a QoS 2 copy that a session resumes.
+//! Tests whether an edge receives the Subscription Identifier of a QoS 2 copy that a session resumes.
 
 use cluster_proto::link::CopyPlace;
 
