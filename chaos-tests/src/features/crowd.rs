@@ -137,12 +137,11 @@ fn check_unsent(status: &StatusResponse) -> Result<()> {
 }
 
 /// Reads the status of a push until it is settled. Returns when the last call began that showed it pending, and the log
-/// index of that status.
+/// index of that status. [`Crowd::after`] fails the run if the push stays pending.
 async fn watch(api: Arc<Api>, push: u64) -> Result<Option<(Instant, u64)>> {
-    let (deadline, mut last_seen) = (Instant::now() + READY_LIMIT, None);
+    let mut last_seen = None;
     loop {
         let began = Instant::now();
-        ensure!(began < deadline, "the previous users' pushes did not settle");
         let status = status(&api, push).await?;
         if status.pending == 0 {
             return Ok(last_seen);
