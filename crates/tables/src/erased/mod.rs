@@ -79,38 +79,49 @@ impl Erased {
         Ok(self.terminal(tables, terminal)?.is_some_and(|row| id <= row.event))
     }
 
-    /// Returns whether a push can only have been for erased users.
+    /// Returns whether a push can only have been for erased users. `has_only_erased_recipients` decides for a push by
+    /// id whose terminals were not erased with their user.
     pub(crate) fn has_push(
         self,
         tables: &impl Read,
         push: PushId,
-        provenance: &Provenance<'_>,
+        provenance: Option<&Provenance<'_>>,
+        has_only_erased_recipients: &impl Fn() -> Result<bool, StoreError>,
     ) -> Result<bool, StoreError> {
-        let audience = match &provenance.request.audience {
-            WrittenAudience::Whole(audience) => Cow::Borrowed(&**audience),
-            WrittenAudience::Text(written) => match fabric_core::audience::parse(&written.text) {
+        let audience = match provenance.map(|it| &it.request.audience) {
+            Some(WrittenAudience::Whole(audience)) => Cow::Borrowed(&**audience),
+            Some(WrittenAudience::Text(written)) => match fabric_core::audience::parse(&written.text) {
                 Ok(mut audience) if !written.is_cut => {
                     remove_aliases(&mut audience, |name| name == PLACEHOLDER.trim_matches('"'));
                     Cow::Owned(audience)
                 }
                 _ => return Ok(false),
             },
+            // A push from below level 8 has no record of its audience, and no fallback for users without a device.
+            None => return has_only_erased_recipients(),
         };
-        self.has_all(tables, push, &audience)
+        self.has_all(tables, push, &audience, has_only_erased_recipients)
     }
 
-    fn has_all(self, tables: &impl Read, push: PushId, audience: &Audience) -> Result<bool, StoreError> {
-        let of_member = |member| self.has_all(tables, push, member);
+    fn has_all(
+        self,
+        tables: &impl Read,
+        push: PushId,
+        audience: &Audience,
+        has_only_erased_recipients: &impl Fn() -> Result<bool, StoreError>,
+    ) -> Result<bool, StoreError> {
+        let of_member = |member| self.has_all(tables, push, member, has_only_erased_recipients);
         match audience {
             Audience::Aliases(names) => all(names, |name| self.has_user(tables, push, name)),
             Audience::Terminals(ids) | Audience::Known(ids) => {
-                all(ids, |id| Ok(self.terminal(tables, id)?.is_some_and(|row| push <= row.push)))
+                Ok(all(ids, |id| Ok(self.terminal(tables, id)?.is_some_and(|row| push <= row.push)))?
+                    || has_only_erased_recipients()?)
             }
             // Skip the members that an earlier erasure has replaced with `not all`.
             Audience::Or(members) => {
                 let nobody = Audience::Not(Box::new(Audience::All));
                 let left: Vec<_> = members.iter().filter(|member| **member != nobody).collect();
-                all(&left, |member| self.has_all(tables, push, member))
+                all(&left, |member| of_member(member))
             }
             Audience::And(members) => {
                 Ok(!members.is_empty() && !all(members, |member| Ok(!of_member(member)?))?)

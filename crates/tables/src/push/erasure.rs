@@ -6,7 +6,11 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{enough, recipients::Recipients, sets::PushSets};
+use super::{
+    enough,
+    recipients::{Recipients, by_release},
+    sets::PushSets,
+};
 use crate::{
     erased::{self, Erased},
     storage::{db::Read, error::StoreError, view::View},
@@ -28,7 +32,29 @@ pub(super) fn is_hidden(
     push: &PushSets,
 ) -> Result<bool, StoreError> {
     let Some(erased) = erased else { return Ok(false) };
-    push.provenance(tables)?.map_or(Ok(false), |provenance| erased.has_push(tables, push.id, &provenance))
+    erased.has_push(tables, push.id, push.provenance(tables)?.as_ref(), &|| {
+        push.has_only_erased_recipients(tables)
+    })
+}
+
+impl PushSets {
+    /// Returns whether the history attributes every terminal of the audience to a user who has since been erased. The
+    /// terminal may have another user now, or be deleted.
+    pub(crate) fn has_only_erased_recipients(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        if self.row.kind != PushKind::Identity || !(1..=DEVICES_MAX as u64).contains(&self.row.audience_len) {
+            return Ok(false);
+        }
+        let mut erased = 0;
+        for (id, terminals) in by_release(tables, self, self.audience(tables)?)? {
+            for no in terminals.iter().map(TerminalNo) {
+                if !history::had_erased_user(tables, self.row.app, no, id)? {
+                    return Ok(false);
+                }
+                erased += 1;
+            }
+        }
+        Ok(erased == self.row.audience_len)
+    }
 }
 
 /// A user, with all current and former devices.
@@ -94,5 +120,5 @@ impl<'a> UserFilter<'a> {
     }
 }
 
-/// The most devices of one user whose states are compared.
+/// The most devices of one user that are examined in a push. Apply depends on this.
 const DEVICES_MAX: usize = 64;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, TerminalNo,
+    AppId, PushId, TerminalNo,
     rows::{FormerUser, TerminalRow},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
@@ -74,12 +74,7 @@ impl Recipients {
     ) -> Result<(), StoreError> {
         let changed = &terminals & history.terminals();
         if !changed.is_empty() {
-            let mut waves = push.by_wave(tables, &changed)?;
-            let unreleased = waves.iter().fold(changed, |rest, (_, wave)| rest - wave);
-            // A terminal that is in no wave but still pending will get the push for its current user. For one
-            // that has settled without a wave, use the user at the time of acceptance.
-            waves.push((push.id, &unreleased - push.pending_of(tables, &unreleased)?));
-            for (id, wave) in waves {
+            for (id, wave) in by_release(tables, push, changed)? {
                 for (no, former) in wave.iter().filter_map(|no| Some((no, history.former(no, id)?))) {
                     terminals.remove(no);
                     self.departed.insert((no, former.clone()));
@@ -100,6 +95,21 @@ impl Recipients {
         }
         Ok(aliased(tables, app, &aliases)?.into_values().union() | self.current)
     }
+}
+
+/// Groups terminals of a push by the id of the push or wave at which their user counts.
+///
+/// A terminal that is in no wave but still pending is omitted, because it will get the push for its current user. For
+/// one that has settled without a wave, the user at the time of acceptance counts.
+pub(super) fn by_release(
+    tables: &impl Read,
+    push: &PushSets,
+    terminals: RoaringBitmap,
+) -> Result<Vec<(PushId, RoaringBitmap)>, StoreError> {
+    let mut waves = push.by_wave(tables, &terminals)?;
+    let unreleased = waves.iter().fold(terminals, |rest, (_, wave)| rest - wave);
+    waves.push((push.id, &unreleased - push.pending_of(tables, &unreleased)?));
+    Ok(waves)
 }
 
 /// Returns these terminals of a push, and the other devices of their users. A terminal whose user has changed since the

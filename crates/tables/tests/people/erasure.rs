@@ -13,7 +13,7 @@ use tables::{
         fallback::set_webhook,
         id,
         people::{self, campaign, campaign_label, fallback_per_user, set_alias, set_tag},
-        store::Store,
+        store::{Store, set},
     },
 };
 
@@ -163,6 +163,37 @@ fn a_device_without_a_user_is_erased_with_its_last_user_although_no_push_was_sto
     assert_eq!(listed(&store, None), [push], "an earlier user of the device");
     erase(&mut store, NAME);
     assert_eq!(listed(&store, None), []);
+}
+
+#[test]
+fn pushes_by_id_are_erased_with_the_user_whose_devices_have_another_user_or_are_deleted() {
+    let mut store = store(4, 1);
+    store.apply(set_alias(1..=3, NAME));
+    let by_id = |ids: &[u32]| to(Audience::Terminals(ids.iter().copied().map(id).collect()));
+    for ids in [&[0][..], &[1], &[0, 1, 2]] {
+        send(&mut store, secret(by_id(ids)), Vec::new());
+    }
+    // A push of a level below 8 has no record of its audience.
+    accepted(store.apply(CommandBody::AcceptPush(secret(by_id(&[0])))));
+    let shared = send(&mut store, by_id(&[0, 3]), Vec::new());
+    let with_user_without_device = send(&mut store, to_users(&[NAME, "nobody"]), Vec::new());
+    let written = Some(AudienceText { text: "user:u3,".to_owned(), is_cut: true });
+    let sent_by = AcceptOption::SentBy(SentBy { written, ..SentBy::new("test") });
+    let cut = accepted(store.apply(CommandBody::accept_push(to_users(&[NAME, "nobody"]), vec![sent_by])));
+    let scheduled = send(&mut store, planned(by_id(&[0]), HOUR_MS, Pace::AtOnce), Vec::new());
+    let late = planned(to(Audience::Known(vec![id(1), id(9)])), HOUR_MS, Pace::AtOnce);
+    let late = send(&mut store, late, vec![AcceptOption::LateAudience]);
+    store.apply(set_alias([1], "next"));
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([2]) });
+    store.finish_deferred();
+    let to_next = send(&mut store, by_id(&[0]), Vec::new());
+
+    erase(&mut store, NAME);
+    let kept = [shared, with_user_without_device, cut, scheduled, late, to_next];
+    assert_eq!(listed(&store, None), kept);
+    sweep(&mut store, 2_000);
+    assert_eq!(listed(&store, None), kept);
+    assert_eq!(store.tables.rows_containing(SECRET).unwrap(), [[0; 0]; 0]);
 }
 
 #[test]

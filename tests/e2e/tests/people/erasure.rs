@@ -47,6 +47,9 @@ fn stored(dir: &Path, id: u64) -> Vec<String> {
 fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_new_backup() {
     let mut site = start(3);
     let later = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(90 * 24);
+    site.ok(&format!("terminal register resold --alias {NAME}"));
+    site.ok(&format!("push --to terminal:resold --title {SECRET}"));
+    site.ok("terminal update --where terminal:resold --alias carol");
     site.ok("events choose --connections --topic #");
     site.ok(&format!("user set {NAME} --tag note={SECRET}"));
     site.ok(&format!("terminal update --where terminal:phone --alias {NAME}"));
@@ -67,7 +70,7 @@ fn an_erased_user_is_in_no_response_and_then_in_no_file_of_any_replica_or_of_a_n
         let len = |part: &str| export[part].as_array().unwrap().len();
         assert_eq!(
             (export["record"]["tags"]["note"].as_str(), len("devices"), len("pushes")),
-            (Some(SECRET), 1, 3)
+            (Some(SECRET), 1, 4)
         );
         len("events") == 2 && export["pushes"][0]["state"] == "delivered"
     });

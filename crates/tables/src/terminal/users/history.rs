@@ -141,6 +141,22 @@ pub(crate) fn left_by(tables: &impl Read, app: AppId, user: u32) -> Result<Roari
     Ok(devices)
 }
 
+/// Returns whether the user that a terminal had when a push or wave got its id has since been [erased](remove_name).
+pub(crate) fn had_erased_user(
+    tables: &impl Read,
+    app: AppId,
+    no: TerminalNo,
+    id: PushId,
+) -> Result<bool, StoreError> {
+    let [from, end] = [id, PushId(u64::MAX)].map(|push| keys::former_user(app, no, push));
+    let mut is_erased = false;
+    tables.scan(&from, end, &mut |key, bytes| {
+        is_erased = FormerUser::decode(key, bytes)?.alias.is_empty();
+        Ok(false)
+    })?;
+    Ok(is_erased)
+}
+
 /// Records that a user leaves a terminal, unless no push is stored, or none has been accepted since the previous user
 /// left it.
 pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> Result<(), StoreError> {
