@@ -233,6 +233,8 @@ features! {
         UserRecords,
         /// An app's notifications can wake by default, and a recall can wake.
         WakeOptions,
+        /// The `Retry-After` of a webhook's receiver is recorded.
+        WebhookDelays,
         /// The leader tells an edge that its incarnation had started before.
         WelcomeBack,
         /// Publishers can be made to wait while a subscriber's backlog is full.

@@ -91,7 +91,7 @@ impl CommandBody {
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
             Self::Acme(_) | Self::SetNodeHosts(..) => Level::V0_4,
-            Self::ChangeShared(_) => Level::V0_4,
+            Self::ChangeShared(_) | Self::DelayWebhook { .. } => Level::V0_4,
             Self::CreateAppWithRules { .. } | Self::ImportDevices(_) | Self::User(_) => Level::V0_4,
             Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,

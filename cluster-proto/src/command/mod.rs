@@ -575,6 +575,18 @@ pub enum CommandBody {
     ImportDevices(Box<crate::wake::DeviceImport>),
     /// Changes what an app stores about its users.
     User(Box<crate::user::UserChange>),
+    /// Records the `Retry-After` of a webhook's receiver, so that a new leader respects it too. The next
+    /// [`Self::AdvanceWebhook`] ends the delay.
+    DelayWebhook {
+        /// The app that owns the webhook.
+        app: AppId,
+        /// The webhook's generation, as in [`Self::AdvanceWebhook`].
+        generation: u64,
+        /// The position where delivery continues.
+        place: StreamCursor,
+        /// The delay, in milliseconds from the time of this entry.
+        delay_ms: u64,
+    },
 }
 
 impl CommandBody {

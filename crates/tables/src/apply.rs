@@ -267,6 +267,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AdvanceWebhook { app, generation, place, is_gone } => {
             webhooks::advance(txn, app, generation, place, is_gone)
         }
+        CommandBody::DelayWebhook { app, generation, place, delay_ms } => {
+            webhooks::delay(txn, app, generation, place, delay_ms)
+        }
         CommandBody::SkipWebhookItem { app, generation, place, item } => {
             webhooks::skip(txn, app, generation, place, item)
         }

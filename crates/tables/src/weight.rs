@@ -219,7 +219,7 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::HoldPush { .. } | Body::ResumePush { .. } | Body::RenewWill(_) => SMALL,
         Body::RetainedLeft(left) => SMALL + of_bytes(left.size()),
         Body::SetWebhook { .. } | Body::RemoveWebhook { .. } => SMALL,
-        Body::AdvanceWebhook { .. } | Body::SkipWebhookItem { .. } => SMALL,
+        Body::AdvanceWebhook { .. } | Body::SkipWebhookItem { .. } | Body::DelayWebhook { .. } => SMALL,
         Body::Audience(AudienceChange::Save { .. })
         | Body::Bridge(_)
         | Body::Events(_)

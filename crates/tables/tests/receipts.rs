@@ -365,6 +365,31 @@ fn a_secret_that_was_replaced_signs_for_a_day_more() {
 }
 
 #[test]
+fn the_delay_of_a_webhook_ends_when_it_advances_or_is_set_again() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
+    let webhook = Webhook { url: "a".to_owned(), secret: "s".into(), expand: false, kinds: Vec::new() };
+    let set = || CommandBody::SetWebhook { app: APP, webhook: webhook.clone(), from: None };
+    let record = |store: &Store| store.tables.webhook(APP, Feed::Receipts).unwrap();
+    for case in 0..3 {
+        store.apply(set());
+        let WebhookRecord { generation, cursor: place, .. } = record(&store);
+        let delay = |generation| CommandBody::DelayWebhook { app: APP, generation, place, delay_ms: 7 };
+        store.apply(delay(generation + 1));
+        assert_eq!(record(&store).not_before_ms, 0, "another generation");
+        store.apply(delay(generation));
+        assert_eq!(record(&store).not_before_ms, store.at_ms + 7);
+        let ending = match case {
+            0 => vec![CommandBody::AdvanceWebhook { app: APP, generation, place, is_gone: false }],
+            1 => vec![set()],
+            _ => vec![CommandBody::RemoveWebhook { app: APP }, set()],
+        };
+        ending.into_iter().for_each(|body| drop(store.apply(body)));
+        assert_eq!(record(&store).not_before_ms, 0, "case {case}");
+    }
+}
+
+#[test]
 fn a_webhook_keeps_its_secret_and_its_place_until_it_is_told_otherwise() {
     let mut store = Store::new();
     let hook = |url: &str, secret: &'static [u8]| Webhook {

@@ -44,6 +44,8 @@ pub(super) struct Delivery {
     backoff: Backoff,
     committed: StreamCursor,
     committed_at: Instant,
+    /// The end of the `Retry-After` that an earlier task has recorded, in log time.
+    not_before_ms: u64,
 }
 
 /// The delivery is over: the webhook wants nothing more, or this node cannot go on.
@@ -70,6 +72,7 @@ impl Delivery {
             positions: control.group().positions(),
             committed: record.cursor,
             committed_at: Instant::now(),
+            not_before_ms: record.not_before_ms,
             control: control.clone(),
             webhooks: Arc::clone(webhooks),
             hook,
@@ -90,6 +93,10 @@ impl Delivery {
         self.report();
         // The series exists before it grows, or an alert would miss the first item.
         self.skipped().increment(0);
+        let delay = Duration::from_millis(self.not_before_ms.saturating_sub(self.control.group().now_ms()));
+        if !delay.is_zero() {
+            self.back_off("the receiver has asked for a pause with Retry-After".to_owned(), delay).await;
+        }
         // The reason for stopping is logged where it occurs.
         while self.step().await.is_ok() {}
     }
@@ -184,10 +191,12 @@ impl Delivery {
                 }
                 // What a receiver asks for never makes posts come faster than they would without it.
                 Answer::Later(why, pause) => {
+                    self.commit_before_pause(pause).await;
                     let pause = pause.max(self.options.retry_min).max(self.next_pause());
                     self.back_off(why, pause).await;
                 }
                 Answer::TooLarge(why) | Answer::Failed(why) => {
+                    self.commit_before_pause(Duration::ZERO).await;
                     let pause = self.next_pause();
                     self.back_off(why, pause).await;
                 }
@@ -288,9 +297,6 @@ impl Delivery {
         self.state.last_error = why;
         self.state.next_attempt_ms = SystemClock.read().wall_ms.saturating_add(pause.as_millis() as u64);
         self.report();
-        if self.state.place != self.committed {
-            self.commit(false).await;
-        }
         // New options may have removed the cause, so they end the pause.
         let mut options = self.webhooks.options.clone();
         drop(tokio::time::timeout(pause, options.changed_from(&self.options)).await);
@@ -302,12 +308,27 @@ impl Delivery {
         Duration::from_millis(self.backoff.next_ms())
     }
 
-    /// A failure is harmless: the cursor is committed the next time, or a new leader posts some items again.
+    /// Before a pause, commits the cursor if it has moved, and the receiver's `Retry-After` if a new leader should
+    /// wait for it too.
+    async fn commit_before_pause(&mut self, retry_after: Duration) {
+        let (app, generation, place) = (self.hook.0, self.state.generation, self.state.place);
+        if retry_after >= COMMIT_EVERY && self.control.group().tables().has(Feature::WebhookDelays) {
+            let delay_ms = retry_after.as_millis() as u64;
+            self.propose(CommandBody::DelayWebhook { app, generation, place, delay_ms }).await;
+        } else if place != self.committed {
+            self.commit(false).await;
+        }
+    }
+
     async fn commit(&mut self, is_gone: bool) {
-        let app = self.hook.0;
-        let generation = self.state.generation;
+        let (app, generation, place) = (self.hook.0, self.state.generation, self.state.place);
+        self.propose(CommandBody::AdvanceWebhook { app, generation, place, is_gone }).await;
+    }
+
+    /// Proposes a command that stores the current cursor. If that fails, the cursor is committed the next time, or a new
+    /// leader posts some items again.
+    async fn propose(&mut self, body: CommandBody) {
         let place = self.state.place;
-        let body = CommandBody::AdvanceWebhook { app, generation, place, is_gone };
         self.committed_at = Instant::now();
         match self.control.group().propose(Command::own(body)).await {
             Ok(_) => self.committed = place,

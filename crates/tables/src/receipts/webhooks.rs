@@ -44,6 +44,8 @@ pub struct WebhookRecord {
     pub old_secrets: Vec<OldSecret>,
     /// The items that were skipped, for example because the receiver refused them as too large.
     pub skipped: SkippedItems,
+    /// The log time before which the receiver has asked not to be called, or 0.
+    pub not_before_ms: u64,
 }
 
 impl Tables {
@@ -53,6 +55,7 @@ impl Tables {
             let cursor = read::<StreamCursor>(view, &keys::webhook_place(app, feed))?;
             let old = read::<OldSecrets>(view, &keys::webhook_old_secrets(app, feed))?.unwrap_or_default();
             let skipped = read(view, &keys::webhook_skipped(app, feed))?.unwrap_or_default();
+            let not_before_ms = read(view, &keys::webhook_delay(app, feed))?.unwrap_or(0);
             Ok(row.zip(cursor).map(|(row, cursor)| WebhookRecord {
                 webhook: row.webhook,
                 generation: row.generation,
@@ -61,6 +64,7 @@ impl Tables {
                 cursor,
                 old_secrets: old.secrets,
                 skipped,
+                not_before_ms,
             }))
         })
     }
@@ -116,6 +120,7 @@ pub(crate) fn set(
     };
     if let Some(before) = before {
         replace_secret(txn, (app, feed), before.webhook.secret, &webhook.secret)?;
+        forget_delay(txn, app, feed)?;
     }
     let generation = txn.head.commands;
     let set_at_ms = txn.now_ms();
@@ -132,6 +137,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<Applie
         txn.delete(keys::webhook_place(app, feed));
         forget_old_secrets(txn, app, feed, u64::MAX)?;
         forget_skipped(txn, app, feed)?;
+        forget_delay(txn, app, feed)?;
     }
     Ok(Applied::Done)
 }
@@ -185,10 +191,36 @@ pub(crate) fn advance(
     txn.put(keys::webhook_place(app, feed), &place);
     let now_ms = txn.now_ms();
     forget_old_secrets(txn, app, feed, now_ms)?;
+    forget_delay(txn, app, feed)?;
     if is_gone && !row.is_gone {
         txn.put(keys::webhook(app, feed), &WebhookRow { is_gone, ..row });
     }
     Ok(Applied::Done)
+}
+
+pub(crate) fn delay(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    generation: u64,
+    place: StreamCursor,
+    delay_ms: u64,
+) -> Result<Applied, StoreError> {
+    let row = txn.read::<WebhookRow>(&keys::webhook(app, place.feed()))?;
+    if row.is_some_and(|row| row.generation == generation) {
+        advance(txn, app, generation, place, false)?;
+        let not_before_ms = txn.now_ms().saturating_add(delay_ms);
+        txn.put(keys::webhook_delay(app, place.feed()), &not_before_ms);
+    }
+    Ok(Applied::Done)
+}
+
+/// Deletes the row only if it exists, so that the digests of earlier levels stay the same.
+pub(crate) fn forget_delay(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<(), StoreError> {
+    let key = keys::webhook_delay(app, feed);
+    if txn.get(&key)?.is_some() {
+        txn.delete(key);
+    }
+    Ok(())
 }
 
 pub(crate) fn skip(

@@ -253,6 +253,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
     txn.delete(keys::webhook_place(app, Feed::Receipts));
     webhooks::forget_old_secrets(txn, app, Feed::Receipts, u64::MAX)?;
     webhooks::forget_skipped(txn, app, Feed::Receipts)?;
+    webhooks::forget_delay(txn, app, Feed::Receipts)?;
     txn.delete(keys::app_name(name));
     txn.delete(keys::app(app));
     txn.effects.push(Effect::AppsChanged);

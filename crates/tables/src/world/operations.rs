@@ -359,6 +359,9 @@ impl Generator {
                     let item = format!("item {}", self.index);
                     return CommandBody::SkipWebhookItem { app, generation, place, item };
                 }
+                if self.tables.level() >= Level::V0_4 && self.index.is_multiple_of(2) {
+                    return CommandBody::DelayWebhook { app, generation, place, delay_ms: 1_000 };
+                }
                 CommandBody::AdvanceWebhook { app, generation, place, is_gone }
             }
             _ => {

@@ -319,6 +319,7 @@ impl Model {
             | CommandBody::SetWebhook { .. }
             | CommandBody::RemoveWebhook { .. }
             | CommandBody::SkipWebhookItem { .. }
+            | CommandBody::DelayWebhook { .. }
             | CommandBody::AdvanceWebhook { .. } => Applied::Done,
             CommandBody::SetQuotas { change, .. } => {
                 self.quotas = self.quotas.changed(change);

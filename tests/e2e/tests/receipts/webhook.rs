@@ -89,6 +89,24 @@ async fn remove_webhook(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_respects_the_retry_after_that_the_old_one_received() {
+    let mut world = World::start(3, "");
+    world.register(1).await;
+    let receiver = Receiver::start();
+    receiver.answer_later("600");
+    world.set_webhook(SetWebhookRequest { url: receiver.url(), ..Default::default() }).await.unwrap();
+    world.push("terminal:tv-0", 600_000, 0).await;
+    let is_waiting =
+        async |world: &World| world.webhook().await.unwrap().next_attempt_ms > now_ms() + 500_000;
+    until("the leader waits", async || is_waiting(&world).await).await;
+    let leader = world.back_end.leader().await.unwrap();
+    world.site.kill(leader);
+    until("the new leader waits", async || is_waiting(&world).await).await;
+    assert_eq!(receiver.posts.lock().unwrap().tries, 1);
+    world.site.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_webhook_gets_the_states_it_wants_as_sets_and_is_left_alone_for_as_long_as_it_says() {
     let settings = "[webhook]\nretry_min = \"50ms\"\nretry_max = \"100ms\"\n";
     let world = World::start(1, settings);

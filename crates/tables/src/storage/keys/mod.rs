@@ -215,6 +215,7 @@ mod tag {
     pub(super) const OPT_OUT_COUNT: u8 = 0x8c;
     pub(super) const OPTED_OUT: u8 = 0x8d;
     pub(super) const BRIDGES: u8 = 0x8e;
+    pub(super) const WEBHOOK_DELAY: u8 = 0x8f;
 
     pub(super) const EVENT_CHOICES: u8 = 0x90;
     pub(super) const EVENT: u8 = 0x91;

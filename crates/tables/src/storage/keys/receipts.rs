@@ -59,6 +59,13 @@ pub(crate) fn webhook_skipped(app: AppId, feed: Feed) -> Key {
         .done()
 }
 
+/// webhook → the log time before which its receiver has asked not to be called.
+pub(crate) fn webhook_delay(app: AppId, feed: Feed) -> Key {
+    let mut key = Builder::new(tag::WEBHOOK_DELAY).done();
+    key.extend(&webhook(app, feed));
+    key
+}
+
 fn tagged(feed: Feed, of_receipts: u8, of_events: u8, of_fallback: u8) -> Builder {
     Builder::new(match feed {
         Feed::Receipts => of_receipts,

@@ -185,6 +185,7 @@ fn stored_keys_stay_as_they_are() {
         (webhook_old_secrets(AppId(1), Feed::Receipts), "8400000001"),
         (event(AppId(1), 2), "91000000010000000000000002"),
         (webhook(AppId(1), Feed::Events), "9600000001"),
+        (webhook_delay(AppId(1), Feed::Events), "8f9600000001"),
         (webhook_skipped(AppId(1), Feed::Receipts), "9c00000001"),
         (webhook_skipped(AppId(1), Feed::Events), "9d00000001"),
     ];
