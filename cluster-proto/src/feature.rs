@@ -187,6 +187,8 @@ features! {
         IndexByApp,
         /// A push's metadata travels with its delivery.
         InlineMetadata,
+        /// A leader tells its edges when it does not know the counters of the whole cluster yet.
+        KnownTotals,
         /// A PUBLISH may exceed the default size of a packet.
         LargeMessages,
         /// Registering a connected client gives its connection a number, or ends its temporary session.

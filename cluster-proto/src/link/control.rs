@@ -175,7 +175,7 @@ pub enum LeaderControl {
         nonce: u64,
         /// The leader's log time when it responded.
         now_ms: LeaderMs,
-        /// The counters of all live edges together, for `$SYS`.
+        /// The counters of all edges together, for `$SYS`. See also [`Stats::UNKNOWN`].
         cluster: Stats,
     },
     /// All keys that verify credentials. They replace the edge's previous keys.
@@ -270,7 +270,7 @@ pub enum LeaderControl {
     PublicTls(Box<PublicTls>),
 }
 
-/// The counters that `$SYS` shows: of one edge since it started, or of all live edges together.
+/// The counters that `$SYS` shows: of one edge since it started, or of all edges together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stats {
     /// The current number of accepted connections.
@@ -292,6 +292,40 @@ pub struct Stats {
     pub retained: u64,
     /// The total number of connections accepted.
     pub connects: u64,
+}
+
+impl Stats {
+    /// What a leader sends for the cluster, from level 9, until every edge has reported to it.
+    pub const UNKNOWN: Self = Self {
+        connected: u64::MAX,
+        subscriptions: 0,
+        packets_received: 0,
+        packets_sent: 0,
+        publishes_received: 0,
+        publishes_sent: 0,
+        publishes_dropped: 0,
+        bytes_received: 0,
+        bytes_sent: 0,
+        sessions: 0,
+        retained: 0,
+        connects: 0,
+    };
+
+    /// Subtracts the `earlier` values from the counters that only grow.
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Self {
+        Self {
+            packets_received: self.packets_received.saturating_sub(earlier.packets_received),
+            packets_sent: self.packets_sent.saturating_sub(earlier.packets_sent),
+            publishes_received: self.publishes_received.saturating_sub(earlier.publishes_received),
+            publishes_sent: self.publishes_sent.saturating_sub(earlier.publishes_sent),
+            publishes_dropped: self.publishes_dropped.saturating_sub(earlier.publishes_dropped),
+            bytes_received: self.bytes_received.saturating_sub(earlier.bytes_received),
+            bytes_sent: self.bytes_sent.saturating_sub(earlier.bytes_sent),
+            connects: self.connects.saturating_sub(earlier.connects),
+            ..self
+        }
+    }
 }
 
 impl std::ops::AddAssign for Stats {

@@ -23,6 +23,8 @@ pub struct SysTopics {
     /// The highest sampled number of connections.
     maximum: [u64; 2],
     loads: [Loads; 2],
+    /// Whether a sample has had the cluster's counters.
+    knows_cluster: bool,
     told: Values,
 }
 
@@ -61,15 +63,27 @@ impl SysTopics {
             sampled_ms: now_ms,
             maximum: [0; 2],
             loads: Default::default(),
+            knows_cluster: false,
             told: Values::new(),
         }
     }
 
+    /// Returns whether a sample has had the cluster's counters.
+    pub fn knows_cluster(&self) -> bool {
+        self.knows_cluster
+    }
+
     /// Updates the averages from the counters, and returns the topics whose values have changed since the last sample.
-    pub fn sample(&mut self, now_ms: EdgeMs, own: Stats, cluster: Stats) -> Values {
+    pub fn sample(&mut self, now_ms: EdgeMs, own: Stats, cluster: Option<Stats>) -> Values {
         let elapsed_ms = now_ms.ms_since(self.sampled_ms);
         self.sampled_ms = now_ms;
-        for (which, stats) in [(CLUSTER, cluster), (OWN, own)] {
+        // The cluster's first counters include all that happened before this edge started, so they give no rate.
+        let cluster_elapsed_ms = if self.knows_cluster { elapsed_ms } else { 0 };
+        self.knows_cluster |= cluster.is_some();
+        for (which, stats, elapsed_ms) in
+            [(CLUSTER, cluster, cluster_elapsed_ms), (OWN, Some(own), elapsed_ms)]
+        {
+            let Some(stats) = stats else { continue };
             self.maximum[which] = self.maximum[which].max(stats.connected);
             self.loads[which].sample(stats, elapsed_ms);
         }
@@ -81,20 +95,23 @@ impl SysTopics {
         changed
     }
 
-    /// Returns the current value of every topic.
-    pub fn values(&self, now_ms: EdgeMs, own: Stats, cluster: Stats) -> Values {
+    /// Returns the current value of every topic, except the cluster's counters while they are unknown.
+    pub fn values(&self, now_ms: EdgeMs, own: Stats, cluster: Option<Stats>) -> Values {
         let mut values = Values::new();
         let uptime_s = now_ms.ms_since(self.started_ms) / 1_000;
         let node = format!("$SYS/brokers/{}", self.node);
-        for (prefix, which, stats) in [("$SYS/broker", CLUSTER, cluster), (node.as_str(), OWN, own)] {
+        for (prefix, which, stats) in [("$SYS/broker", CLUSTER, cluster), (node.as_str(), OWN, Some(own))] {
             let mut put = |name: &str, value: String| drop(values.insert(format!("{prefix}/{name}"), value));
             put("version", format!("carillon {}", self.version));
             put("uptime", format!("{uptime_s} seconds"));
+            let Some(stats) = stats else { continue };
             counters(stats, self.maximum[which].max(stats.connected), &mut put);
             self.loads[which].put(&mut put);
         }
         // Sessions and retained messages are counted only for the cluster, not per node.
-        clients_total(cluster, |name, count| drop(values.insert(name.to_owned(), count.to_string())));
+        if let Some(cluster) = cluster {
+            clients_total(cluster, |name, count| drop(values.insert(name.to_owned(), count.to_string())));
+        }
         values
     }
 }
@@ -118,7 +135,7 @@ fn counters(stats: Stats, maximum: u64, put: &mut impl FnMut(&str, String)) {
     }
 }
 
-/// The counts of sessions and connections are taken at different moments, so `disconnected` may briefly be wrong.
+/// The subtraction saturates, because an edge's count of connections may be one heartbeat older than that of sessions.
 fn clients_total(cluster: Stats, mut put: impl FnMut(&str, u64)) {
     let disconnected = cluster.sessions.saturating_sub(cluster.connected);
     put("$SYS/broker/clients/disconnected", disconnected);
@@ -185,17 +202,17 @@ mod tests {
     fn every_topic_is_told_once_and_then_only_what_changed() {
         let mut topics = topics();
         let stats = Stats { connected: 2, sessions: 5, ..Stats::default() };
-        let first = topics.sample(EdgeMs(11_000), stats, stats);
+        let first = topics.sample(EdgeMs(11_000), stats, Some(stats));
         assert_eq!(first["$SYS/broker/version"], "carillon 1.2.3");
         assert_eq!(first["$SYS/broker/uptime"], "10 seconds");
         assert_eq!(first["$SYS/broker/clients/total"], "5");
         assert_eq!(first["$SYS/broker/clients/disconnected"], "3");
         assert_eq!(first["$SYS/brokers/7/clients/connected"], "2");
-        let second = topics.sample(EdgeMs(21_000), stats, Stats { connected: 1, ..stats });
+        let second = topics.sample(EdgeMs(21_000), stats, Some(Stats { connected: 1, ..stats }));
         assert_eq!(second["$SYS/broker/clients/connected"], "1");
         assert!(!second.contains_key("$SYS/broker/version"));
         assert!(!second.contains_key("$SYS/brokers/7/clients/connected"));
-        assert_eq!(topics.values(EdgeMs(21_000), stats, stats)["$SYS/broker/clients/maximum"], "2");
+        assert_eq!(topics.values(EdgeMs(21_000), stats, Some(stats))["$SYS/broker/clients/maximum"], "2");
     }
 
     #[test]
@@ -204,9 +221,9 @@ mod tests {
         let mut stats = Stats::default();
         for n in 1..=12 {
             stats.packets_received += 100;
-            topics.sample(EdgeMs(1_000 + n * 10_000), stats, Stats::default());
+            topics.sample(EdgeMs(1_000 + n * 10_000), stats, None);
         }
-        let values = topics.values(EdgeMs(121_000), stats, Stats::default());
+        let values = topics.values(EdgeMs(121_000), stats, None);
         let average =
             |name: &str| values[&format!("$SYS/brokers/7/load/{name}")].parse::<f64>().expect("number");
         let (one, fifteen) = (average("messages/received/1min"), average("messages/received/15min"));
@@ -217,9 +234,25 @@ mod tests {
     #[test]
     fn an_edge_that_left_is_no_negative_load() {
         let mut topics = topics();
-        topics.sample(EdgeMs(2_000), Stats::default(), Stats { packets_sent: 1_000, ..Stats::default() });
-        topics.sample(EdgeMs(3_000), Stats::default(), Stats { packets_sent: 10, ..Stats::default() });
+        topics.sample(
+            EdgeMs(2_000),
+            Stats::default(),
+            Some(Stats { packets_sent: 1_000, ..Stats::default() }),
+        );
+        topics.sample(EdgeMs(3_000), Stats::default(), Some(Stats { packets_sent: 10, ..Stats::default() }));
         assert!(!topics.told["$SYS/broker/load/messages/sent/1min"].starts_with('-'));
+    }
+
+    #[test]
+    fn the_cluster_has_no_counters_until_they_are_known_and_its_past_is_no_load() {
+        let mut topics = topics();
+        let unknown = topics.sample(EdgeMs(2_000), Stats::default(), None);
+        let of_cluster: Vec<_> = unknown.keys().filter(|topic| topic.starts_with("$SYS/broker/")).collect();
+        assert_eq!(of_cluster, ["$SYS/broker/uptime", "$SYS/broker/version"]);
+        let cluster = Stats { connected: 3, packets_sent: 1_000_000, ..Stats::default() };
+        let known = topics.sample(EdgeMs(3_000), Stats::default(), Some(cluster));
+        assert_eq!(known["$SYS/broker/clients/connected"], "3");
+        assert_eq!(known["$SYS/broker/load/messages/sent/1min"], "0.00");
     }
 
     #[test]
@@ -231,7 +264,7 @@ mod tests {
     #[test]
     fn every_topic_may_be_published_to() {
         let stats = Stats::default();
-        for topic in topics().values(EdgeMs(5_000), stats, stats).keys() {
+        for topic in topics().values(EdgeMs(5_000), stats, Some(stats)).keys() {
             assert_eq!(crate::subscriptions::filter::validate_topic(topic), Ok(()));
         }
     }

@@ -39,6 +39,8 @@ pub(super) struct Cluster {
     stored: Stats,
     /// The cluster's totals, as of the last tick.
     sum: Stats,
+    /// Whether `sum` has once had the counters of every edge.
+    is_sum_complete: bool,
 }
 
 impl Cluster {
@@ -52,6 +54,7 @@ impl Cluster {
             stats: BTreeMap::new(),
             stored: Stats::default(),
             sum: Stats::default(),
+            is_sum_complete: false,
         }
     }
 
@@ -163,29 +166,40 @@ impl Cluster {
     pub(super) fn heartbeat(
         &mut self,
         cx: &mut Context,
-        node: NodeId,
-        link: LinkId,
+        edges: &Edges,
+        (node, link): (NodeId, LinkId),
         nonce: u64,
         stats: Stats,
     ) {
         self.stats.insert(node, stats);
+        // Count the replicated sessions here, and not on a timer, to keep the count close to those of connections.
+        self.stored.sessions = cx.tables.sessions_len();
         if self.confirmed_ms.is_some_and(|at_ms| cx.now.mono_ms.saturating_sub(at_ms) < CONFIRMED_WITHIN_MS) {
-            let ack =
-                LeaderControl::HeartbeatAck { nonce, now_ms: LeaderMs(cx.now.log_ms), cluster: self.sum };
-            cx.out.control(link, ack);
+            let waits = !self.is_sum_complete
+                && edges.get(node).is_some_and(|edge| edge.supports(Feature::KnownTotals));
+            let (now_ms, cluster) = (LeaderMs(cx.now.log_ms), if waits { Stats::UNKNOWN } else { self.sum });
+            cx.out.control(link, LeaderControl::HeartbeatAck { nonce, now_ms, cluster });
         }
     }
 
-    /// Adds the counters of all live edges to those of the last [`Cluster::count_totals`].
+    /// Adds the counters of all edges to the counts from the tables.
     pub(super) fn sum_stats(&mut self, edges: &Edges) {
-        let linked = edges.iter().filter(|(_, edge)| edge.is_live());
+        let mut is_complete = !self.stats.is_empty();
         self.sum = self.stored;
-        linked.filter_map(|(node, _)| self.stats.get(&node)).for_each(|stats| self.sum += *stats);
+        for (node, edge) in edges.iter() {
+            match self.stats.get(&node) {
+                Some(stats) if edge.link.is_some() => self.sum += *stats,
+                // The clients may have moved to other edges. The traffic stays in the sum, because it would look like
+                // new load when the edge returns.
+                Some(stats) => self.sum += Stats { connected: 0, subscriptions: 0, sessions: 0, ..*stats },
+                None => is_complete = false,
+            }
+        }
+        self.is_sum_complete |= is_complete;
     }
 
-    /// Counts the replicated sessions and retained messages of all apps, for `$SYS`.
-    pub(super) fn count_totals(&mut self, tables: &Tables) {
-        self.stored.sessions = tables.sessions_len();
+    /// Counts the retained messages of all apps, for `$SYS`.
+    pub(super) fn count_retained(&mut self, tables: &Tables) {
         self.stored.retained = tables.apps().iter().map(|(app, _)| tables.retained_len(*app)).sum();
     }
 }

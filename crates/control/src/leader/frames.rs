@@ -55,7 +55,9 @@ impl Leader {
                 self.roster.begin_confirming(node);
                 self.restoring.insert(link, Restoring::new(node, link, resume));
             }
-            EdgeControl::Heartbeat { nonce, stats } => self.cluster.heartbeat(cx, node, link, nonce, stats),
+            EdgeControl::Heartbeat { nonce, stats } => {
+                self.cluster.heartbeat(cx, edges, (node, link), nonce, stats)
+            }
             EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {
                 if let Some(key) = self.binds.unbound(self.cx.now, node, epoch, receipts_seq, unacknowledged)
                 {

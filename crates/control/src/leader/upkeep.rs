@@ -213,7 +213,7 @@ impl Leader {
                 paged(self.settling.review_handed(cx, flight, &mut self.withheld, dispatched, page))
             }
             PeriodicTask::CountTotals => {
-                self.cluster.count_totals(&cx.tables);
+                self.cluster.count_retained(&cx.tables);
                 // Also reread the quotas, in case the hint of a change was lost.
                 self.quotas.follow(cx, &self.roster.edges);
                 None

@@ -10,7 +10,7 @@ use cluster_proto::{
     EdgeMs, Feature, Incarnation, PushId,
     link::{
         Deliver, DirectPushes, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason,
-        SessionReplyBody, Step,
+        SessionReplyBody, Stats, Step,
     },
 };
 use fabric_core::{link::SessionAnswer, mqtt::RequestNo};
@@ -57,6 +57,8 @@ pub(super) struct Linked {
     /// When a control node's refusal of this edge may be logged again.
     pub(super) log_refusal_at_ms: EdgeMs,
     // Reset by a new incarnation.
+    /// The edge's counters when this incarnation began. The leader has already removed them from the cluster's sum.
+    pub(super) earlier_stats: Stats,
     pub(super) ending: Option<Ending>,
     pub(super) bindings: Bindings,
     pub(super) binds: Binds,
@@ -90,6 +92,7 @@ impl Linked {
             mutes: Mutes::default(),
             unreported: Unreported::default(),
             log_refusal_at_ms: EdgeMs::PAST,
+            earlier_stats: Stats::default(),
             ending: None,
             bindings: Bindings::new(cx.ports.len()),
             binds: Binds::default(),
@@ -183,6 +186,7 @@ impl Linked {
     /// Forgets the bindings and requests of the old incarnation, and starts the new one. Call this only once all
     /// connections are closed.
     pub(super) fn reincarnate(&mut self, cx: &Context, incarnation: Incarnation) {
+        self.earlier_stats = super::sys::own_stats(cx);
         self.ending = None;
         self.bindings.clear();
         self.binds = Binds::default();

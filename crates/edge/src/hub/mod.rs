@@ -176,9 +176,11 @@ impl Hub {
         // Timeouts come next: after a pause of the process the lease may have expired, which must stop deliveries.
         let machine = &mut self.linked.link.machine;
         if machine.poll_timeout() <= now.ms {
+            // Take both counts from the bindings, because `$SYS` subtracts one from the other.
             machine.set_stats(Stats {
+                connected: self.linked.bindings.len() as u64,
                 sessions: self.linked.bindings.unreplicated(),
-                ..sys::own_stats(&self.cx)
+                ..sys::own_stats(&self.cx).since(self.linked.earlier_stats)
             });
         }
         machine.handle_timeout(now.ms);
@@ -301,7 +303,7 @@ impl Hub {
     fn finish_turn(&mut self) {
         self.advance_leaving();
         let Self { cx, linked, .. } = self;
-        if self.sys.next_ms <= cx.now_ms {
+        if self.sys.is_due(cx.now_ms, linked.link.machine.cluster_stats().is_some()) {
             self.sys.publish(cx, linked.link.machine.cluster_stats(), linked.filters.sys_apps());
         }
         linked.flush(cx);

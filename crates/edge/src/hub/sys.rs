@@ -40,8 +40,13 @@ impl Sys {
         }
     }
 
+    /// Returns whether the interval has passed, or the cluster's counters have just become known.
+    pub(super) fn is_due(&self, now_ms: EdgeMs, knows_cluster: bool) -> bool {
+        self.next_ms <= now_ms || (knows_cluster && !self.topics.knows_cluster() && self.interval_ms > 0)
+    }
+
     /// Publishes the changed values to `apps`, which are the apps with `$SYS` subscribers.
-    pub(super) fn publish(&mut self, cx: &mut Context, cluster: Stats, apps: Vec<AppId>) {
+    pub(super) fn publish(&mut self, cx: &mut Context, cluster: Option<Stats>, apps: Vec<AppId>) {
         self.next_ms = cx.now_ms + self.interval_ms;
         let changed = self.topics.sample(cx.now_ms, own_stats(cx), cluster);
         for message in apps.into_iter().flat_map(|app| messages(app, &changed, "$SYS/#")) {
@@ -56,7 +61,7 @@ impl Sys {
     pub(super) fn current(
         &self,
         cx: &Context,
-        cluster: Stats,
+        cluster: Option<Stats>,
         app: AppId,
         filter: &str,
     ) -> Vec<RetainedPublish<Outgoing>> {

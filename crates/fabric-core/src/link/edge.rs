@@ -104,7 +104,7 @@ pub struct EdgeLink {
     /// The edge's statistics, which every heartbeat carries.
     stats: Stats,
     /// The cluster's statistics from the last heartbeat response.
-    cluster_stats: Stats,
+    cluster_stats: Option<Stats>,
     publishes: Lane<Publish>,
     outbox: Outbox,
     requests: Requests,
@@ -139,7 +139,7 @@ impl EdgeLink {
             greeted_ms: now_ms,
             leader_clock: LeaderClock::default(),
             stats: Stats::default(),
-            cluster_stats: Stats::default(),
+            cluster_stats: None,
             publishes: Lane::new(options.publishes_max),
             outbox: Outbox::default(),
             requests: Requests::new(options.requests_max),
@@ -204,8 +204,8 @@ impl EdgeLink {
         self.term.1
     }
 
-    /// Returns the statistics of all edges together, as the leader last reported them.
-    pub fn cluster_stats(&self) -> Stats {
+    /// Returns the statistics of all edges together, as a leader last reported them, or `None` if none has.
+    pub fn cluster_stats(&self) -> Option<Stats> {
         self.cluster_stats
     }
 
@@ -289,7 +289,9 @@ impl EdgeLink {
                 );
             }
             (_, LeaderControl::HeartbeatAck { nonce, now_ms: leader_ms, cluster }) => {
-                self.cluster_stats = cluster;
+                if cluster != Stats::UNKNOWN {
+                    self.cluster_stats = Some(cluster);
+                }
                 self.term.1 = now_ms;
                 self.heartbeat_answered(nonce, leader_ms);
                 if self.state == EdgeState::Resuming {

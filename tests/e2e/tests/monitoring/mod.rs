@@ -3,6 +3,7 @@
 mod access;
 mod collector;
 mod metrics;
+mod sys;
 mod traces;
 
 use harness::{client::Client, eventually, site::Site};

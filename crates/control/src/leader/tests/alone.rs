@@ -364,11 +364,11 @@ fn a_terminal_bound_elsewhere_leaves_the_sets_of_its_old_edge() {
 #[test]
 fn a_late_confirmation_does_not_take_back_a_newer_one() {
     let mut b = Bench::new();
-    let mut cluster = Cluster::new(&b.cx.tables);
+    let (mut cluster, edges) = (Cluster::new(&b.cx.tables), Edges::new(&b.cx));
     b.cx.now = after(CONFIRMED_WITHIN_MS);
     for (at, answers) in [(START, 0), (after(1), 1), (START, 1)] {
         cluster.confirmed(at.mono_ms);
-        cluster.heartbeat(&mut b.cx, EDGE, LINK, 1, Stats::default());
+        cluster.heartbeat(&mut b.cx, &edges, (EDGE, LINK), 1, Stats::default());
         assert_eq!(b.cx.out.take().len(), answers);
     }
 }

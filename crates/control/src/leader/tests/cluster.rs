@@ -71,7 +71,14 @@ fn heartbeats_are_answered_with_the_counters_of_all_edges() {
         EdgeControl::Heartbeat { nonce, stats }
     };
     w.event(Event::Control(a, heartbeat(1, 1)));
+    w.pass(200);
+    w.event(Event::Confirmed(w.now.mono_ms));
     w.event(Event::Control(b, heartbeat(1, 0)));
+    let acks = controls(&w.take(b));
+    assert!(
+        matches!(&acks[..], [.., LeaderControl::HeartbeatAck { cluster, .. }] if *cluster == Stats::UNKNOWN),
+        "there is no sum before every edge has reported: {acks:?}"
+    );
     w.pass(1_000);
     let now = w.now.mono_ms;
     w.event(Event::Confirmed(now));
@@ -86,10 +93,11 @@ fn heartbeats_are_answered_with_the_counters_of_all_edges() {
     w.event(Event::LinkClosed(a));
     w.pass(200);
     w.event(Event::Control(b, heartbeat(3, 0)));
+    let expected = Stats { connected: 0, sessions: 3, ..expected };
     let acks = controls(&w.take(b));
     assert!(
-        matches!(&acks[..], [.., LeaderControl::HeartbeatAck { cluster, .. }] if cluster.connected == 0),
-        "{acks:?}"
+        matches!(&acks[..], [.., LeaderControl::HeartbeatAck { cluster, .. }] if *cluster == expected),
+        "of an edge without a link, only the traffic counts: {acks:?}"
     );
     drop(client);
 }

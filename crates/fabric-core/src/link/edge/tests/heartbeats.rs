@@ -78,7 +78,10 @@ fn heartbeats_tell_of_the_edge_and_their_answers_of_the_cluster() {
     assert_eq!(connected, 3);
     let cluster = Stats { connected: 8, ..Stats::default() };
     link.handle_control(EdgeMs(500), LeaderControl::HeartbeatAck { nonce, now_ms: LEADER_MS + 500, cluster });
-    assert_eq!(link.cluster_stats(), cluster);
+    assert_eq!(link.cluster_stats(), Some(cluster));
+    let unknown = LeaderControl::HeartbeatAck { nonce, now_ms: LEADER_MS + 500, cluster: Stats::UNKNOWN };
+    link.handle_control(EdgeMs(500), unknown);
+    assert_eq!(link.cluster_stats(), Some(cluster), "a new leader has no totals yet");
 }
 
 #[test]
