@@ -55,7 +55,7 @@ enum TokenCommand {
     /// Covers every app unless --app is given on the command line. The last use is written every 30 seconds and at
     /// `cluster transfer-leader`, so a leader failure loses at most 30 seconds of it.
     List {
-        /// Only the tokens that the token with this id issued directly
+        /// Only the tokens that the token with this id issued directly. Those issued through other tokens are counted
         #[arg(long, value_name = "ID")]
         issued_by: Option<String>,
     },
@@ -120,10 +120,24 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
         }
         Some(TokenCommand::Revoke { which, with_issued }) => {
             level::require(Feature::TokenIssuers, &[("--with-issued", with_issued)], client).await?;
-            revoke(admin::RevokeTokenRequest { with_issued, ..which.asked(args.only_app)? }, client, out)
-                .await
+            let request = admin::RevokeTokenRequest { with_issued, ..which.asked(args.only_app)? };
+            if with_issued {
+                check_issuer_records(client).await?;
+            }
+            revoke(request, client, out).await
         }
     }
+}
+
+/// Returns whether the cluster keeps the issuers of all valid tokens, and warns if it does not.
+async fn check_issuer_records(client: &mut Client) -> Result<bool, Failure> {
+    let is_complete = level::has(Feature::TokenAncestry, client).await?;
+    if !is_complete {
+        note(
+            "below level 9, the cluster may have forgotten tokens that were issued through an expired token; if this token has leaked, also rotate and retire its signing key",
+        );
+    }
+    Ok(is_complete)
 }
 
 async fn issue(args: IssueArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
@@ -155,8 +169,10 @@ async fn list(
     out: &mut Out,
 ) -> Result<(), Failure> {
     let (mut tokens, mut expired) = (Vec::new(), Vec::new());
+    let mut issued_still_valid = 0;
     loop {
         let page = client.call(request.clone(), rpc!(access.list_tokens)).await?;
+        issued_still_valid += page.issued_still_valid;
         expired.extend(page.expired);
         tokens.extend(page.tokens);
         if page.next.is_empty() {
@@ -166,7 +182,22 @@ async fn list(
     }
     tokens.sort_by(|one, other| (&one.name, one.issued).cmp(&(&other.name, other.issued)));
     let all = |tokens: &[admin::Token]| tokens.iter().map(json).collect::<Vec<_>>();
-    out.result(&json!({ "tokens": all(&tokens), "expired": all(&expired) }), || match expired.is_empty() {
+    let mut json = json!({ "tokens": all(&tokens), "expired": all(&expired) });
+    if !request.issued_by.is_empty() {
+        // A leader of 0.3.0 does not count them.
+        if check_issuer_records(client).await? || issued_still_valid > 0 {
+            json["issued_still_valid"] = issued_still_valid.into();
+        }
+        let listed = tokens.iter().filter(|token| !token.revoked).count() as u64;
+        if issued_still_valid > listed {
+            note(&format!(
+                "valid tokens that this token issued through others, and that are not listed: {}; `carillon token revoke {} --with-issued` revokes them too",
+                issued_still_valid - listed,
+                request.issued_by
+            ));
+        }
+    }
+    out.result(&json, || match expired.is_empty() {
         true => shown(&tokens),
         false => {
             format!("{}\n\nexpired, but presented within the last day:\n{}", shown(&tokens), shown(&expired))

@@ -125,6 +125,9 @@ fn tokens_are_listed_by_their_issuer_and_revoked_with_it() {
     let list = format!("token list --issued-by {} --json", parent.id);
     let listed = site.ok(&list);
     assert!(listed.contains(&child.id) && !listed.contains(&grandchild.id), "{listed}");
+    let counted = format!("token list --issued-by {}", parent.id);
+    assert_eq!(site.json(&counted)["issued_still_valid"], 2);
+    assert_eq!(site.json(&other.calls(&counted))["issued_still_valid"], 0);
     assert!(site.ok("audit --json").contains("outlives its issuer"));
 
     let revoke = format!("token revoke {} --with-issued", parent.id);

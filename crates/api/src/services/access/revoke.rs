@@ -28,6 +28,7 @@ use crate::{
 const FURTHER_ROUNDS_MAX: usize = 3;
 
 /// The tokens that a request names.
+#[derive(Default)]
 struct Selection {
     /// What voids them, and when the last expires. Absent: the token has expired.
     revocation: Option<(Revocation, u64)>,
@@ -127,6 +128,12 @@ impl Services {
             return Err(status::refusal(&Refusal::RevocationsFull(max as u64)));
         }
         self.commit_as(act, CommandBody::Access(AccessChange::Revoke { revocation, expires_s })).await
+    }
+
+    /// Returns the number of valid tokens that a token issued, directly or through others.
+    pub(super) async fn count_issued(&self, id: &str, within: Option<&String>) -> Result<u64, Status> {
+        let selection = Selection { issuers: BTreeSet::from([id.to_owned()]), ..Selection::default() };
+        Ok(self.issued(&selection, within).await?.count)
     }
 
     /// Without those that the selection's own revocation will void.

@@ -42,8 +42,12 @@ impl Services {
         asked: admin::ListTokensRequest,
     ) -> Result<admin::ListTokensResponse, Status> {
         let app = caller.narrowed(&asked.app)?;
+        let mut issued_still_valid = 0;
         if !asked.issued_by.is_empty() {
             self.require(Feature::TokenIssuers)?;
+            if asked.after.is_empty() {
+                issued_still_valid = self.count_issued(&asked.issued_by, app.as_ref()).await?;
+            }
         }
         let mut expired = if asked.after.is_empty() { self.expired_within(app.as_ref()) } else { Vec::new() };
         expired.truncate(PAGE_LEN_MAX);
@@ -55,7 +59,7 @@ impl Services {
             |token: &admin::Token| asked.issued_by.is_empty() || token.issued_by == asked.issued_by;
         let [tokens, expired] = [rows, expired]
             .map(|rows| rows.into_iter().map(|token| self.described_token(token)).filter(is_meant).collect());
-        Ok(admin::ListTokensResponse { tokens, next, expired })
+        Ok(admin::ListTokensResponse { tokens, next, expired, issued_still_valid })
     }
 
     /// Returns the expired tokens that callers have presented recently.
