@@ -242,3 +242,11 @@ fn the_first_token_lives_a_day_and_says_how_to_get_a_lasting_one() {
     let token = listed(&site, "admin");
     assert_eq!(token["expires"].as_u64().unwrap() - token["issued"].as_u64().unwrap(), 86_400);
 }
+
+#[test]
+fn the_admin_token_of_a_restarted_dev_node_has_an_audit_record() {
+    let mut site = Site::start_dev(&[]);
+    site.restart(1);
+    let audit = site.ok("audit --json");
+    assert!(audit.contains("token.issue") && audit.contains(" of admin, admin, for "), "{audit}");
+}

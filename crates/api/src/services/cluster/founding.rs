@@ -101,7 +101,31 @@ pub(crate) async fn found(
 /// For `carillon dev`: bootstraps a cluster of this node unless that is done. Returns a fresh admin token at every start,
 /// so that a lost or expired one does not matter.
 pub async fn found_alone(control: &ControlHandle, addresses: NodeAddresses) -> anyhow::Result<String> {
-    found_self(control, addresses, TTL_MAX_S).await
+    let tables = control.group().tables();
+    let Some(key) = tables.signing_key() else { return found_self(control, addresses, TTL_MAX_S).await };
+    let (token, row) = admin_token(&tables, &key, SystemClock.read().wall_ms / 1_000, TTL_MAX_S)
+        .map_err(|why| anyhow::anyhow!("failed to issue the admin token: {}", why.message()))?;
+    // The node must start even if it cannot write, for example so that its user can free space on a full disk.
+    if let Err(why) = record_token(control, row).await {
+        tracing::warn!(why = why.message(), "the new admin token has no record in the audit log");
+    }
+    Ok(token)
+}
+
+/// Adds an admin token that this node has issued by itself to the list of tokens and to the audit log.
+async fn record_token(control: &ControlHandle, row: TokenRow) -> Result<(), Status> {
+    if control.group().tables().has(Feature::AccessRecords) {
+        wait_for_leader(control).await?;
+        let what = format!("{} of {}, admin, for {TTL_MAX_S} s", row.id, row.name);
+        let (actor, action) = (Founder::own(control, TTL_MAX_S).actor, "token.issue".to_owned());
+        let act = Act { actor, action, app: String::new(), what, shelf: Shelf::Administration };
+        control
+            .group()
+            .propose(Command::own(issue::noted(row).audited(Some(act))))
+            .await
+            .map_err(status::propose)?;
+    }
+    Ok(())
 }
 
 /// Like [`found_alone`], for `carillon setup`, which has an operator certificate. The admin token expires at once.
