@@ -4,10 +4,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppId, Feature, Level, TerminalId,
+    AppId, Level, TerminalId,
     attributes::{Attributes, NewTerminal},
     listener::ListenerKind,
-    owner::{IdSharing, Login, Owner, Registration},
+    owner::{IdSharing, Login, Owner},
 };
 
 /// The maximum number of login steps in a cluster.
@@ -452,18 +452,6 @@ impl LoginAsk {
             Self::User(app, _) | Self::Admit { app, .. } | Self::KnownElsewhere((app, _), _) => Some(*app),
             Self::AdmitLogin { login, .. } => Some(login.app),
             Self::Voided(_) => None,
-        }
-    }
-
-    /// Converts the request to the form that a leader or cluster at this level supports.
-    #[must_use]
-    pub fn at(self, level: Level) -> Self {
-        match self {
-            Self::AdmitLogin { login, issued_at } if !level.has(Feature::Owners) => {
-                let Login { app, terminal, registration, .. } = login;
-                Self::Admit { app, terminal, issued_at, register: registration != Registration::Keep }
-            }
-            ask => ask,
         }
     }
 }

@@ -42,7 +42,14 @@ mod session;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    control::*, deliver::*, inbox::*, lanes::*, legacy::ForLevel, metadata::*, pages::*, session::*,
+    control::*,
+    deliver::*,
+    inbox::*,
+    lanes::*,
+    legacy::{ForLevel, payload_len_max},
+    metadata::*,
+    pages::*,
+    session::*,
 };
 use crate::{Incarnation, Level, NodeId};
 pub use crate::{addresses::NodeAddresses, listener::ListenerKind};

@@ -229,6 +229,8 @@ fn translate(cx: &mut Context, level: Level, frame: ToEdge) -> Option<ToEdge> {
             FromLeader::Control(frame) => FromLeader::Control(counted(cx, level, frame)?),
             FromLeader::Session(frame) => FromLeader::Session(counted(cx, level, frame)?),
             FromLeader::Published(frame) => FromLeader::Published(counted(cx, level, frame)?),
+            FromLeader::Payload(frame) => FromLeader::Payload(counted(cx, level, frame)?),
+            FromLeader::Transient(frame) => FromLeader::Transient(counted(cx, level, frame)?),
             other => other,
         }),
     })

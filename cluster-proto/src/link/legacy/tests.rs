@@ -4,9 +4,14 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 
+use super::OLD_PAYLOAD_LEN_MAX;
 use crate::{
-    AppId, Epoch, LeaderMs, Level, NodeId, PushHead, PushId, TerminalId, TerminalNo, TerminalSet,
-    codec::encode_value, link::*, wake::Service,
+    AppId, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, PushKind, Qos, TerminalId, TerminalNo,
+    TerminalSet,
+    codec::{encode_value, encoded_len},
+    limits::MQTT_PACKET_LEN_MAX,
+    link::*,
+    wake::Service,
 };
 
 const LEVELS: [Level; 4] = [Level::V0_1, Level::V0_2, Level::V0_3, Level::V0_4];
@@ -164,5 +169,54 @@ fn an_older_edge_is_not_told_of_a_service_that_it_cannot_decode() {
         (Level::V0_4, Service::Webhook, true),
     ] {
         assert_eq!(reply(Some(service)).for_level(level), Some(reply(is_told.then_some(service))));
+    }
+}
+
+/// Returns the length of each kind of frame with a payload of this size, as an edge of this level is sent it.
+fn frame_lens(level: Level, payload_len: usize) -> [usize; 6] {
+    let (app, topic, push) = (AppId::DEFAULT, "devices".to_owned(), PushId(1));
+    let message = Message {
+        app,
+        kind: PushKind::Topic,
+        topic: topic.clone(),
+        qos: Qos::AtLeastOnce,
+        payload: vec![0; payload_len].into(),
+        properties: Default::default(),
+        retain: true,
+        tells_expiry: false,
+        publisher: None,
+    };
+    let body = message.payload.clone();
+    let transient = Transient { origin: NodeId(1), app, topic, ttl_ms: None, members: None, body };
+    let delivery = PushDelivery {
+        message: Some(message.clone()),
+        ..PushDelivery::new(PushHead::new(push, LeaderMs(1)), TerminalSet::one(TerminalNo(1)))
+    };
+    let retained = RetainedMessage { id: PushId::retained(1), message: message.clone(), expires_at_ms: None };
+    let reply = SessionReply {
+        request: 1,
+        body: SessionReplyBody::Retained { messages: vec![retained], next: None },
+    };
+    [
+        encoded_len(&Deliver::Push(delivery).for_level(level)),
+        encoded_len(&Deliver::Transient(Order::default(), transient.clone()).for_level(level)),
+        encoded_len(&Deliver::Reply(push, reply.clone()).for_level(level)),
+        encoded_len(&reply.for_level(level)),
+        encoded_len(&transient.for_level(level)),
+        encoded_len(&Payload { push, message: Some(message) }.for_level(level)),
+    ]
+}
+
+#[test]
+fn an_older_edge_is_sent_no_frame_that_it_cannot_read() {
+    let lens = frame_lens(Level::V0_3, OLD_PAYLOAD_LEN_MAX + 1);
+    assert!(lens.iter().all(|len| *len < 100), "{lens:?}");
+}
+
+#[test]
+fn every_edge_is_sent_the_messages_that_it_can_read() {
+    for (level, payload_len) in [(Level::V0_1, OLD_PAYLOAD_LEN_MAX), (Level::V0_4, MQTT_PACKET_LEN_MAX)] {
+        let lens = frame_lens(level, payload_len);
+        assert!(lens.iter().all(|len| *len > payload_len), "{level}: {lens:?}");
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn ask(
         let reason = denial::reason(&cx.tables, &shown);
         cx.out.refuse(link, request, if is_bridge { RefuseReason::NotAuthorized } else { reason });
     };
-    match ask.at(cx.tables.level()) {
+    match ask.for_level(cx.tables.level()) {
         LoginAsk::User(app, name) => reply(cx, link, request, LoginAnswer::User(cx.tables.user(app, &name))),
         LoginAsk::Voided(ordinal) => {
             reply(cx, link, request, LoginAnswer::Voided(cx.tables.voided_users(ordinal)))

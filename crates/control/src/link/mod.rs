@@ -2,14 +2,13 @@
 //! queues for the edge. `quic` and `local` only open and close the link.
 
 pub(crate) mod local;
-mod oversized;
 mod published;
 pub(crate) mod quic;
 mod session;
 
 use std::{
     sync::{
-        Arc,
+        Arc, Once,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,9 +16,9 @@ use std::{
 
 use anyhow::{Result, bail};
 use cluster_proto::{
-    Feature, Level,
+    Feature, Level, NodeId,
     join::Enrolment,
-    link::{EdgeControl, Fetch, ForLevel, Hello, LeaderControl, Payload},
+    link::{EdgeControl, Fetch, ForLevel, Hello, LeaderControl, Payload, payload_len_max},
 };
 use net::{
     Identity,
@@ -34,7 +33,6 @@ use tokio::{
     task::JoinSet,
 };
 
-use self::oversized::Screen;
 use crate::{
     ControlHandle,
     actor::Opened,
@@ -86,8 +84,7 @@ impl Link {
         let replies = sender.session.downgrade();
         actor.opened.send(Opened(self.id, sender, hello.clone())).await?;
         let level = self.caller.level;
-        let screen = Arc::new(Screen::new(hello.edge, level));
-        let prepare_reply = translated(level, screened(&screen, Screen::reply));
+        let translator = Arc::new(Translator { edge: hello.edge, level, warning: Once::new() });
         let mut tasks = JoinSet::new();
         // Health (8 tasks): serves one inbound connection.
         tasks.spawn(session::read(
@@ -97,16 +94,16 @@ impl Link {
             self.handle.clone(),
             self.reads.clone(),
         ));
-        tasks.spawn(send(queues.session, session.to_edge, prepare_reply));
+        tasks.spawn(send(queues.session, session.to_edge, translator.for_stream()));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
         let (link, relayed) = ((hello.edge, self.id, level), watch::Sender::new(0));
         tasks.spawn(published::read(self.id, publish.from_edge, actor.work.clone(), relayed.subscribe()));
         let relay = published::relay(link, transient.from_edge, self.handle.clone(), relayed);
         tasks.spawn_on(relay, self.handle.relay_thread());
-        tasks.spawn(send(queues.published, publish.to_edge, translated(level, Some)));
-        tasks.spawn(send(queues.transient, transient.to_edge, screened(&screen, Screen::transient)));
-        let screen_payload = screened(&screen, Screen::payload);
-        let read = move |fetch| screen_payload(read_payload(&tables, fetch));
+        tasks.spawn(send(queues.published, publish.to_edge, translator.for_stream()));
+        tasks.spawn(send(queues.transient, transient.to_edge, translator.for_stream()));
+        let translate = translator.for_stream();
+        let read = move |fetch| translate(read_payload(&tables, fetch));
         tasks.spawn_on(
             async move { carry_some(payload.from_edge, &mut payload.to_edge, read).await },
             &self.reads,
@@ -121,7 +118,7 @@ impl Link {
             bail!("the edge closed the link")
         };
         let send_control = async {
-            carry_some(Source::Queue(queues.control), &mut control.to_edge, translated(level, Some)).await?;
+            carry_some(Source::Queue(queues.control), &mut control.to_edge, translator.for_stream()).await?;
             control.to_edge.finish().await?;
             farewell.await;
             bail!("the leader closed the link")
@@ -131,7 +128,7 @@ impl Link {
             ended = send_control => ended,
             ended = until_unwelcome(self.handle.group(), &self.peer, level, &hello) => ended,
             ended = read_control => ended,
-            ended = send(queues.deliver, deliver, translated(level, screened(&screen, Screen::deliver))) => ended,
+            ended = send(queues.deliver, deliver, translator.for_stream()) => ended,
             Some(ended) = tasks.join_next() => ended?,
         }
     }
@@ -154,26 +151,42 @@ impl Link {
     }
 }
 
-/// Returns a closure that translates a frame for the link's level, and passes the result to `screen`.
-fn translated<T: ForLevel>(level: Level, screen: impl Fn(T) -> Option<T>) -> impl Fn(T) -> Option<T> {
-    move |frame| screen(frame.for_level(level)?)
+/// Translates the frames of one link for its level.
+struct Translator {
+    edge: NodeId,
+    level: Level,
+    /// The warning that a message is withheld for its size.
+    warning: Once,
 }
 
-/// Returns a closure that calls `method` on a shared `screen`, so that the task of one stream can own it.
-fn screened<T>(
-    screen: &Arc<Screen>,
-    method: fn(&Screen, T) -> Option<T>,
-) -> impl Fn(T) -> Option<T> + use<T> {
-    let screen = Arc::clone(screen);
-    move |frame| method(&screen, frame)
+impl Translator {
+    /// Returns a closure that the task of one stream can own.
+    fn for_stream<T: ForLevel>(self: &Arc<Self>) -> impl Fn(T) -> Option<T> + use<T> {
+        let this = Arc::clone(self);
+        move |frame| {
+            let (size, max) = (frame.payload_len(), payload_len_max(this.level));
+            if size > max {
+                this.warning.call_once(|| {
+                    tracing::warn!(
+                        edge = %this.edge,
+                        size,
+                        max,
+                        "an edge of an older release cannot receive a message of this size, so its terminals do not \
+                         get such messages: upgrade the edge"
+                    );
+                });
+            }
+            frame.for_level(this.level)
+        }
+    }
 }
 
 async fn send<T: Serialize + DeserializeOwned>(
     queue: mpsc::Receiver<T>,
     mut to_edge: Sink<T>,
-    screen: impl Fn(T) -> Option<T>,
+    translate: impl Fn(T) -> Option<T>,
 ) -> Result<()> {
-    carry_some(Source::Queue(queue), &mut to_edge, screen).await?;
+    carry_some(Source::Queue(queue), &mut to_edge, translate).await?;
     // The link is being closed. The edge treats the end of any stream as the end of the link, so this stream stays open
     // until the control stream has sent its last frame.
     std::future::pending().await

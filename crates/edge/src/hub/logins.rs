@@ -83,7 +83,8 @@ impl LoginAsks {
             let _ = answer.send(Ok(LoginAnswer::KnownElsewhere(false)));
         } else if (self.has_policy || self.has_sign_outs)
             && has_room
-            && let Some(request) = link.machine.request(SessionRequestBody::Login(Box::new(ask.at(level))))
+            && let Some(request) =
+                link.machine.request(SessionRequestBody::Login(Box::new(ask.for_level(level))))
         {
             self.under_way.insert(request, UnderWay { app, answer });
             *self.by_app.entry(app).or_default() += 1;

@@ -134,7 +134,7 @@ impl InboxServer {
         };
         let caller = self.authenticate(request::bearer(&head.headers)?, peer)?;
         if !self.shared.link.cluster_has(Feature::NativeWakes) {
-            call = request::to_level_8(call)?;
+            call = call.to_level_8()?;
         }
         let mut secret = None;
         if let (InboxCall::SetAddress(_, secret_hash), InboxCaller::Credential { no, .. }) =

@@ -1,7 +1,7 @@
 //! Parses inbox requests. Errors never quote the request, which may hold a token or an endpoint URL.
 
 use cluster_proto::{
-    Feature, PushId,
+    PushId,
     link::{After, INBOX_IDS_MAX, InboxCall, InboxRefusal},
     profile::ProfileChange,
     wake::{Address, Click, InboxReport},
@@ -120,25 +120,6 @@ impl Route {
             Self::Unknown => return Err(Failure::NotFound),
         }))
     }
-}
-
-/// Removes from a call what a cluster below level 9 cannot store. Fails if the call would then be useless.
-pub(super) fn to_level_8(call: InboxCall) -> Result<InboxCall, Failure> {
-    Ok(match call {
-        InboxCall::ReportClicks(mut report, clicks) => {
-            report.opened.extend(clicks.iter().map(|click| click.push));
-            InboxCall::Report(report)
-        }
-        InboxCall::SetAddress(Address { target, .. }, _)
-            if target.service().since().has(Feature::NativeWakes) =>
-        {
-            return Err(InboxRefusal::NotEnabled.into());
-        }
-        InboxCall::SetAddress(Address { target, key }, secret_hash) => {
-            InboxCall::SetAddress(Address { target: target.bare().clone(), key }, secret_hash)
-        }
-        other => other,
-    })
 }
 
 pub(super) fn bearer(headers: &HeaderMap) -> Result<&str, InboxRefusal> {
@@ -280,7 +261,7 @@ mod tests {
         };
         let call = report(br#"{"opened":["7/2","8"]}"#).unwrap();
         assert_eq!(call, InboxCall::ReportClicks(opened(&[8]), vec![Click { push: PushId(7), button: 1 }]));
-        assert_eq!(to_level_8(call), Ok(InboxCall::Report(opened(&[8, 7]))));
+        assert_eq!(call.to_level_8(), Ok(InboxCall::Report(opened(&[8, 7]))));
         assert!(report(br#"{"opened":["7/4"]}"#).is_err() && report(br#"{"delivered":["7/1"]}"#).is_err());
 
         let set = |body: &str| InboxCall::SetAddress(address(body.as_bytes()).unwrap(), None);
@@ -288,8 +269,8 @@ mod tests {
         let [muted, plain] =
             [true, false].map(|muted| set(&format!(r#"{{"apns":{{"token":"{token}","muted":{muted}}}}}"#)));
         assert_ne!(muted, plain);
-        assert_eq!(to_level_8(muted), Ok(plain));
-        assert!(to_level_8(set(r#"{"webhook":{"channel":"huawei","token":"a"}}"#)).is_err());
+        assert_eq!(muted.to_level_8(), Ok(plain));
+        assert!(set(r#"{"webhook":{"channel":"huawei","token":"a"}}"#).to_level_8().is_err());
     }
 
     #[test]
