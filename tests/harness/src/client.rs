@@ -92,8 +92,35 @@ pub struct Client {
     trace: String,
     next_id: u16,
     size_max: usize,
-    /// The reason code of the CONNACK, once one has been received.
-    connack: Option<u8>,
+    phase: Phase,
+}
+
+/// What the server may send next.
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    /// CONNACK or AUTH.
+    Connecting,
+    /// Any packet but CONNACK.
+    Connected,
+    /// Nothing, after a DISCONNECT or a refusing CONNACK.
+    Ended,
+}
+
+impl Phase {
+    /// Returns the phase after a packet from the server, or panics if that packet is out of order.
+    fn after(self, packet: &Packet) -> Self {
+        match (self, packet) {
+            (Self::Connecting, Packet::Auth(_)) => self,
+            (Self::Connecting, Packet::Connack(Connack { reason: 0, .. })) => Self::Connected,
+            (Self::Connecting, Packet::Connack(_)) | (Self::Connected, Packet::Disconnect(_)) => Self::Ended,
+            (Self::Connecting, _) => panic!("{packet:?} before CONNACK [MQTT-3.2.0-1] [MQTT-3.14.0-1]"),
+            (Self::Connected, Packet::Connack(_)) => panic!("a second CONNACK [MQTT-3.2.0-2]"),
+            (Self::Connected, _) => self,
+            (Self::Ended, _) => panic!(
+                "{packet:?} instead of a close [MQTT-3.2.2-7] [MQTT-3.14.4-1], or [MQTT-3.2.2-5] of 3.1.1"
+            ),
+        }
+    }
 }
 
 impl std::fmt::Debug for Client {
@@ -114,7 +141,16 @@ impl Client {
     /// Creates a client on another transport, and sends nothing.
     pub fn over(stream: Box<dyn Stream>, version: Version) -> Self {
         let (id, buffer, trace) = (String::new(), Vec::new(), String::new());
-        Self { version, id, stream, buffer, trace, next_id: 0, size_max: usize::MAX, connack: None }
+        Self {
+            version,
+            id,
+            stream,
+            buffer,
+            trace,
+            next_id: 0,
+            size_max: usize::MAX,
+            phase: Phase::Connecting,
+        }
     }
 
     /// Connects, sends CONNECT, and returns the CONNACK, whatever its reason code.
@@ -188,9 +224,7 @@ impl Client {
                 self.note("<-", &raw);
                 assert!(len <= self.size_max, "{len} bytes exceed the Maximum Packet Size [MQTT-3.1.2-24]");
                 let packet = packet.unwrap_or_else(|wrong| panic!("the server sent {wrong}: {raw:02x?}"));
-                if let Packet::Connack(connack) = &packet {
-                    self.connack = Some(connack.reason);
-                }
+                self.phase = self.phase.after(&packet);
                 return Some(packet);
             }
             match self.stream.receive(&mut self.buffer, deadline) {
@@ -209,19 +243,13 @@ impl Client {
     }
 
     /// Expects a close. Returns the reason code of any final DISCONNECT or CONNACK, which must be in `reasons`.
-    ///
-    /// A CONNACK must be the first ([MQTT-3.2.0-2]), and a DISCONNECT must follow a successful one ([MQTT-3.14.0-1]).
     pub fn ends(&mut self, reasons: &[u8]) -> Option<u8> {
-        let connack = self.connack;
         let mut said = None;
         while let Some(packet) = self.next(Instant::now() + LIMIT) {
-            let ((Packet::Connack(Connack { reason, .. }), None)
-            | (Packet::Disconnect(End { reason, .. }), Some(0))) = (&packet, connack)
+            let (Packet::Connack(Connack { reason, .. }) | Packet::Disconnect(End { reason, .. })) = packet
             else {
-                panic!("expected a close after CONNACK {connack:?}, but received {packet:?}")
+                panic!("expected a close, but received {packet:?}")
             };
-            let reason = *reason;
-            assert_eq!(said, None, "received a second packet before the connection closed: {packet:?}");
             assert!(reasons.contains(&reason), "ended with 0x{reason:02X}, not one of {reasons:02x?}");
             said = Some(reason);
         }
@@ -330,7 +358,7 @@ impl Client {
                 let received = self.ack(PUBREC, publish.id);
                 if received.reason < 0x80 {
                     self.send(&build::ack(PUBREL, publish.id));
-                    self.ack(PUBCOMP, publish.id);
+                    assert_eq!(self.ack(PUBCOMP, publish.id).reason, 0, "the reason code of PUBCOMP");
                 }
                 received.reason
             }
@@ -479,5 +507,77 @@ impl Drop for Client {
                 eprintln!("{self:?}");
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ACCEPTED: &[u8] = &[0x20, 3, 0, 0, 0];
+    const REFUSED: &[u8] = &[0x20, 3, 0, 0x87, 0];
+    const DISCONNECT: &[u8] = &[0xe0, 1, 0x87];
+
+    /// A server that sends these bytes, and closes.
+    struct Script(Vec<u8>);
+
+    impl Stream for Script {
+        fn send(&mut self, _: &[u8]) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn receive(&mut self, into: &mut Vec<u8>, _: Instant) -> io::Result<usize> {
+            let len = self.0.len();
+            into.append(&mut self.0);
+            Ok(len)
+        }
+
+        fn shut(&mut self) {}
+    }
+
+    fn client(packets: &[&[u8]]) -> Client {
+        Client::over(Box::new(Script(packets.concat())), V5)
+    }
+
+    fn connected(packets: &[&[u8]]) -> Client {
+        let mut client = client(&[ACCEPTED, &packets.concat()]);
+        client.receive();
+        client
+    }
+
+    #[test]
+    fn a_refusal_and_a_disconnect_end_a_connection() {
+        assert_eq!(client(&[REFUSED]).ends(&[0x87]), Some(0x87));
+        assert_eq!(connected(&[DISCONNECT]).ends(&[0x87]), Some(0x87));
+    }
+
+    #[test]
+    #[should_panic(expected = "before CONNACK")]
+    fn a_disconnect_before_connack_fails_the_test() {
+        client(&[DISCONNECT]).receive();
+    }
+
+    #[test]
+    #[should_panic(expected = "a second CONNACK")]
+    fn a_second_connack_fails_the_test() {
+        connected(&[REFUSED]).receive();
+    }
+
+    #[test]
+    #[should_panic(expected = "instead of a close")]
+    fn a_packet_after_a_refusal_fails_the_test() {
+        client(&[REFUSED, DISCONNECT]).ends(&[0x87]);
+    }
+
+    #[test]
+    #[should_panic(expected = "closed within a packet")]
+    fn a_partial_packet_before_the_close_fails_the_test() {
+        connected(&[&DISCONNECT[..2]]).is_closed();
+    }
+
+    #[test]
+    #[should_panic(expected = "the reason code of PUBCOMP")]
+    fn a_pubcomp_for_an_unknown_identifier_fails_the_test() {
+        connected(&[&[0x50, 2, 0, 1], &[0x70, 3, 0, 1, 0x92]]).publish("a", "", 2);
     }
 }
