@@ -134,7 +134,7 @@ async fn a_leader_that_differs_hands_over_and_gets_the_tables_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_differs_takes_no_lead_and_is_not_elected_after_a_restart_either() {
+async fn a_replica_that_differs_does_not_become_leader_even_after_a_restart() {
     let world = three(usual).await;
     let wrong = follower(&world).await;
     let group = damage(&world, wrong).await;

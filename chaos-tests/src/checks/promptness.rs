@@ -50,14 +50,14 @@ mod tests {
     }
 
     #[test]
-    fn who_receives_too_late_is_found() {
+    fn a_terminal_that_receives_too_late_is_reported() {
         assert_eq!(violations(&probed(500, &[ONE, TWO])).len(), 0);
         assert_eq!(violations(&probed(499, &[ONE, TWO])).len(), 1);
         assert_eq!(violations(&probed(499, &[ONE])).len(), 0, "TWO was not connected");
     }
 
     #[test]
-    fn who_never_receives_is_found() {
+    fn a_terminal_that_never_receives_is_reported() {
         assert_eq!(violations(&probed(500, &[Terminal(3)])).len(), 1);
     }
 }

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_wanted_is_left_out_and_who_is_not_given_is_not_installed() {
+    fn an_unselected_broker_is_omitted_and_one_without_a_path_is_reported_as_absent() {
         let args = ContestantArgs {
             released: Some("old".into()),
             mosquitto: Some("mosquitto".into()),

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_failed_waits_longer_each_time_but_not_for_ever() {
+    fn the_delay_grows_with_each_failure_up_to_a_limit() {
         let mut queue = queue(9, None);
         queue.clear();
         for (failures, at_ms) in [(0, 0), (1, 50), (2, 100), (6, 1_600), (60, 1_600)] {

@@ -128,7 +128,7 @@ fn a_broker_that_is_not_there_is_tried_so_often_and_counted() {
 }
 
 #[test]
-fn who_is_lost_at_the_end_of_a_hold_comes_back_in_the_drain_after_it() {
+fn a_client_that_is_lost_at_the_end_of_a_hold_reconnects_in_the_following_drain() {
     let mut worker = worker(broker());
     let connect = Connect {
         group: GroupName::Publishers,

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_alone_is_right_and_learners_have_no_say() {
+    fn the_clock_of_a_single_voter_is_right_and_learners_do_not_count() {
         assert!(found(1, &[Some(0)]).clocks.agreed);
         let learners = found(1, &[Some(0), Some(DAY), Some(DAY)]);
         assert_eq!(off(&learners), [2, 3]);

@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_silent_counts_for_nobody() {
+    fn a_silent_member_counts_towards_no_majority() {
         assert_eq!(right_of(3, &[(2, RIGHT), (3, RIGHT)]), Some(RIGHT));
         assert_eq!(right_of(3, &[(1, WRONG), (3, RIGHT)]), None);
         assert_eq!(right_of(3, &[(3, RIGHT)]), None);

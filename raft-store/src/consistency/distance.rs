@@ -58,7 +58,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn who_is_too_far_is_told_of_with_what_it_needs() {
+    fn a_distant_member_is_reported_with_the_timeouts_that_it_needs() {
         let (mut distance, begin) = (Distance::new(300 * MS), Instant::now());
         let mut told = Vec::new();
         for second in 0..60 {

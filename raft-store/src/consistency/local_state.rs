@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_something_else_than_the_majority_differs_and_says_so_once() {
+    fn a_replica_whose_digest_differs_from_the_majority_reports_that_once() {
         let mut own = LocalState::default();
         assert!(own.hear(NOW, &third_differs(), Some(WRONG)));
         assert_eq!(own.agreement(), &Agreement::Differs { index: 5 });
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_what_the_majority_has_is_told_nothing_new() {
+    fn a_replica_that_agrees_with_the_majority_reports_nothing() {
         let mut own = LocalState::default();
         assert!(!own.hear(NOW, &third_differs(), Some(RIGHT)));
         assert_eq!(own.source(NOW, &[NodeId(2)], None), None);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn who_differs_again_right_after_it_was_mended_waits_longer_and_after_a_while_it_is_a_new_case() {
+    fn repeated_repairs_back_off_until_the_replica_has_agreed_for_a_while() {
         let agrees = found(Some(RIGHT), &[(1, RIGHT), (2, RIGHT), (3, RIGHT)]);
         let mut own = LocalState::default();
         let mut now = NOW;

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_itself_that_it_differs_is_believed_until_it_was_compared() {
+    fn a_replica_that_reports_a_difference_is_believed_until_the_next_comparison() {
         let knows = Report { differs: true, ..report(3, None) };
         let mut rounds = Rounds::default();
         let reports =

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_what_it_acknowledged_has_lost_it() {
+    fn a_member_that_lacks_acknowledged_entries_has_lost_its_log() {
         let all = Acknowledged::default();
         assert!(exchange(&all, &append(1, Some(9)), AppendEntriesResponse::Success));
         assert!(exchange(&all, &append(1, Some(12)), AppendEntriesResponse::Conflict), "it never had that");

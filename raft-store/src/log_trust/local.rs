@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_lost_its_log_counts_again_only_by_way_of_a_learner() {
+    fn a_lost_log_is_trusted_again_only_after_catching_up() {
         assert!(!may_change(LogTrust::Lost, LogTrust::Trusted));
         assert!(
             may_change(LogTrust::Lost, LogTrust::CatchingUp)

@@ -55,7 +55,7 @@ async fn a_push_is_for_exactly_those_its_expression_means_when_it_is_accepted() 
         world.check(&expression).await;
     }
     world.operators_bind_as_documented().await;
-    world.whoever_is_meant_gets_it_and_nobody_else().await;
+    world.check_that_only_the_audiences_receive().await;
     world.an_audience_is_frozen().await;
     terminals_by_the_hundred_thousand_come_in_one_call_and_are_one_audience(&world.back_end).await;
     drop(world);
@@ -344,7 +344,7 @@ impl World {
     }
 
     /// Also: dry runs pushed nothing.
-    async fn whoever_is_meant_gets_it_and_nobody_else(&self) {
+    async fn check_that_only_the_audiences_receive(&self) {
         let for_whom = |id: &str| {
             let of_id = self.pushes.iter().enumerate().filter(|(_, (_, meant))| meant.contains(id));
             of_id.map(|(place, _)| place.to_string()).collect::<Ids>()

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_finds_no_place_is_closed_and_a_place_is_free_when_its_connection_ends() {
+    async fn connections_over_the_limit_are_closed_until_another_one_ends() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("address");
         let connect = async || TcpStream::connect(address).await.expect("connect");

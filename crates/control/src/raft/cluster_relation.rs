@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_id_belongs_to_any_founded_cluster_and_to_no_heir() {
+    fn a_node_without_a_cluster_id_belongs_to_any_original_cluster_and_to_no_successor() {
         assert_eq!(ClusterRelation::of(cluster(5, 5), None), ClusterRelation::Same);
         assert_eq!(ClusterRelation::of(cluster(0, 0), cluster(5, 5)), ClusterRelation::Same);
         assert_eq!(ClusterRelation::of(cluster(5, 8), None), ClusterRelation::Foreign);

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lost_nothing_is_left_alone() {
+    fn a_member_with_a_trusted_log_needs_no_step() {
         for role in [Role::Learner, Role::Spare, Role::Needed, Role::OfTwo] {
             assert_eq!(steps(role, LogTrust::Trusted, false), []);
         }
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn who_loses_its_disk_again_while_it_is_brought_back_still_gets_its_vote() {
+    fn a_member_that_loses_its_disk_again_during_readmission_is_still_promoted() {
         for trust in [LogTrust::Empty, LogTrust::Suspect, LogTrust::Trusted] {
             assert!(steps(Role::Demoted, trust, false).contains(&Step::Promote), "{trust:?}");
         }

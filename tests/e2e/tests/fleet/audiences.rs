@@ -98,7 +98,7 @@ fn a_saved_audience_is_evaluated_by_each_push_and_outlives_its_terminals() {
 }
 
 #[test]
-fn who_has_displayed_or_opened_a_push_is_an_audience() {
+fn the_terminals_that_displayed_or_opened_a_push_are_an_audience() {
     let site = fleet();
     let mut clients = ["a", "b", "c"].map(|id| site.open(EDGE, &site.login(id)));
     let small = site.push_news("all", "");

@@ -95,7 +95,7 @@ fn a_revoked_terminal_stays_out_with_the_right_password_until_it_is_readmitted()
 }
 
 #[test]
-fn who_guesses_has_to_wait_and_a_terminal_that_was_here_does_not() {
+fn password_guesses_are_throttled_but_a_known_terminal_is_not() {
     let site = fleet();
     site.ok("login add passwd");
     set_user(&site, "ada", "right", &[]);

@@ -43,7 +43,7 @@ fn keys(site: &Site, receiver: &Receiver) -> Vec<String> {
 }
 
 #[test]
-fn whoever_lacks_the_push_or_has_not_opened_it_is_posted_and_marked() {
+fn terminals_that_lack_the_push_or_have_not_opened_it_are_posted_and_marked() {
     let (site, receiver) = start(1, 0, UP);
     site.ok("wake set webpush --subject mailto:ops@example.com");
     let mut tv = site.open(1, &site.login("tv").resume());

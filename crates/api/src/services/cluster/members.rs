@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_answer_or_lost_its_log_or_is_far_behind_is_named() {
+    fn a_member_that_is_silent_has_lost_its_log_or_is_far_behind_is_named() {
         let mut members = [1, 2, 3].map(|id| member(id, None));
         let mut replicas = [1, 2, 3].map(|id| replica(id, LogTrust::Trusted, Standing::Agrees));
         assert_eq!(wanting(&members, &replicas, 5_001), "");

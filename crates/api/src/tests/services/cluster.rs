@@ -21,7 +21,7 @@ async fn a_cluster_is_founded_once_and_its_token_works() {
 }
 
 #[tokio::test]
-async fn who_founds_a_cluster_without_a_certificate_is_told_to_use_one() {
+async fn bootstrapping_without_a_certificate_is_refused() {
     let node = Node::leading(Member::unfounded(|_| ()).await);
     let refused = ClusterClient::new(node.channel().await).init(admin::InitRequest::default()).await;
     assert_eq!(reason::info(&refused.expect_err("refused")).reason, "OPERATOR_NEEDED");

@@ -7,7 +7,7 @@ fn heartbeat(nonce: u64) -> EdgeControl {
 }
 
 #[test]
-fn who_is_online_is_known_when_every_edge_has_told_this_leader() {
+fn the_online_terminals_are_known_once_every_edge_has_reported_to_this_leader() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2", "tv-3"]);
     let (a, b) = (w.link_edge(1), w.link_edge(2));

@@ -166,7 +166,7 @@ fn a_cluster_from_setup_gets_manual_advice_only_for_a_listeners_own_certificate(
 }
 
 #[test]
-fn who_runs_and_has_no_link_or_is_far_behind_is_named() {
+fn a_running_node_that_has_no_link_or_is_far_behind_is_named() {
     let found = after(|nodes| {
         view(nodes, 1).nodes[1].silent_ms = 9_000;
         view(nodes, 1).nodes[2].matched = 10;
