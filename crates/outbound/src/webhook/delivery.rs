@@ -93,12 +93,20 @@ impl Delivery {
         self.report();
         // The series exists before it grows, or an alert would miss the first item.
         self.skipped().increment(0);
+        self.wait_for_recorded_delay().await;
+        // The reason for stopping is logged where it occurs.
+        while self.step().await.is_ok() {}
+    }
+
+    async fn wait_for_recorded_delay(&mut self) {
+        // After a restart of all nodes, the log time lacks the downtime until the leader has established it.
+        while self.not_before_ms > 0 && !self.control.group().knows_time() {
+            tokio::time::sleep(GATHER).await;
+        }
         let delay = Duration::from_millis(self.not_before_ms.saturating_sub(self.control.group().now_ms()));
         if !delay.is_zero() {
             self.back_off("the receiver has asked for a pause with Retry-After".to_owned(), delay).await;
         }
-        // The reason for stopping is logged where it occurs.
-        while self.step().await.is_ok() {}
     }
 
     /// One post, or one wait for something to post.
