@@ -40,7 +40,7 @@ pub enum EdgeControl {
     Heartbeat {
         /// Echoed in the response. The edge's lease runs from the time when it *sent* this heartbeat.
         nonce: u64,
-        /// The edge's counters since it started.
+        /// The edge's counters since its incarnation began.
         stats: Stats,
     },
     /// The response to [`LeaderControl::Unbind`]: the connection is closed.
@@ -270,7 +270,7 @@ pub enum LeaderControl {
     PublicTls(Box<PublicTls>),
 }
 
-/// The counters that `$SYS` shows: of one edge since it started, or of all edges together.
+/// The counters that `$SYS` shows: of one edge, or of all edges together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stats {
     /// The current number of accepted connections.
@@ -295,7 +295,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// What a leader sends for the cluster, from level 9, until every edge has reported to it.
+    /// What a leader sends for the cluster, on a link of level 9, until every edge has reported to it.
     pub const UNKNOWN: Self = Self {
         connected: u64::MAX,
         subscriptions: 0,

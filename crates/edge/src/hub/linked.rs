@@ -57,7 +57,8 @@ pub(super) struct Linked {
     /// When a control node's refusal of this edge may be logged again.
     pub(super) log_refusal_at_ms: EdgeMs,
     // Reset by a new incarnation.
-    /// The edge's counters when this incarnation began. The leader has already removed them from the cluster's sum.
+    /// The edge's counters when this incarnation began. Heartbeats omit them, because the leader drops the
+    /// counters of an old incarnation.
     pub(super) earlier_stats: Stats,
     pub(super) ending: Option<Ending>,
     pub(super) bindings: Bindings,

@@ -129,7 +129,7 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
     }
 }
 
-/// Returns whether the cluster keeps the issuers of all valid tokens, and warns if it does not.
+/// Returns whether the cluster's level keeps the record of an issuer for all its descendants, and warns if it does not.
 async fn check_issuer_records(client: &mut Client) -> Result<bool, Failure> {
     let is_complete = level::has(Feature::TokenAncestry, client).await?;
     if !is_complete {
@@ -191,7 +191,7 @@ async fn list(
         let listed = tokens.iter().filter(|token| !token.revoked).count() as u64;
         if issued_still_valid > listed {
             note(&format!(
-                "valid tokens that this token issued through others, and that are not listed: {}; `carillon token revoke {} --with-issued` revokes them too",
+                "valid tokens that this token issued through others, and that are not listed: {}; `carillon token revoke {} --with-issued` revokes them too, in all apps unless --app is given",
                 issued_still_valid - listed,
                 request.issued_by
             ));
