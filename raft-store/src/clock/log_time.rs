@@ -48,7 +48,7 @@ impl LogTime {
         self.at_ms.saturating_add(boot_ms.saturating_sub(self.boot_ms))
     }
 
-    /// Advances the estimate to an entry's time, if that is later.
+    /// Advances the estimate to a time that the log has reached, such as an entry's, if that is later.
     pub(super) fn written(&mut self, boot_ms: u64, at_ms: u64) {
         if at_ms > self.now_ms(boot_ms) {
             (self.at_ms, self.boot_ms) = (at_ms, boot_ms);
@@ -95,13 +95,16 @@ impl TimeKeeper {
     /// changed.
     pub(super) fn look(&mut self, log: &mut LogTime, seen: &Seen) -> Option<i64> {
         let own_ms = log.now_ms(seen.boot_ms);
+        let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
         if !log.is_known() {
             let asks_since_ms = *self.asks_since_ms.get_or_insert(seen.boot_ms);
             let gives_up = (seen.boot_ms - asks_since_ms >= ASKS_FOR_MS).then_some(own_ms);
-            let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
             let first_ms = seen.is_first.then_some(seen.wall_ms.max(1));
             let at_ms = seen.others_ms.or(by_clocks_ms).or(first_ms).or(gives_up)?;
             log.settle(seen.boot_ms, at_ms.max(own_ms));
+        } else if let Some((others_ms, by_clocks_ms)) = seen.others_ms.zip(by_clocks_ms) {
+            // This node may have received the log time late as a follower. Catch up as far as both sources confirm.
+            log.written(seen.boot_ms, others_ms.min(by_clocks_ms));
         }
         let now_ms = log.now_ms(seen.boot_ms);
         let taken_ms = now_ms.saturating_add_signed(seen.ahead_ms.saturating_neg());
@@ -207,6 +210,29 @@ mod tests {
         let others_ms = Some(T + 4_000);
         assert_eq!(keeper.look(&mut log, &Seen { others_ms, ..seen(11_000, T + YEAR) }), None);
         assert_eq!(log.now_ms(11_000), T + 4_000);
+    }
+
+    #[test]
+    fn a_leader_that_received_the_log_time_late_catches_up_and_reports_no_change_of_clocks() {
+        let (mut log, mut keeper) = (restarted(), TimeKeeper::default());
+        // The only update since the restart was 800 ms in transit.
+        log.update_from_leader(10_800, T);
+        for elapsed_ms in (1_000..20_000).step_by(1_000) {
+            let look =
+                Seen { others_ms: Some(T + elapsed_ms - 5), ..seen(10_000 + elapsed_ms, T + elapsed_ms) };
+            assert_eq!(keeper.look(&mut log, &look), None);
+            assert_eq!(log.now_ms(look.boot_ms), T + elapsed_ms - 5);
+        }
+    }
+
+    #[test]
+    fn neither_the_other_members_nor_the_clocks_alone_advance_a_known_log_time() {
+        for (others_ms, true_ms) in [(T + HOUR, Some(T)), (T + HOUR, None), (T, Some(T + HOUR))] {
+            let mut log = known();
+            TimeKeeper::default()
+                .look(&mut log, &Seen { others_ms: Some(others_ms), true_ms, ..seen(10_000, T) });
+            assert_eq!(log.now_ms(10_000), T);
+        }
     }
 
     #[test]
