@@ -91,8 +91,8 @@ pub(crate) struct TimeKeeper {
 }
 
 impl TimeKeeper {
-    /// Establishes the log time if this leader does not know it. Returns the new offset if the one in the log must be
-    /// changed.
+    /// Establishes the log time if this leader does not know it, or catches up if it lags slightly. Returns the new
+    /// offset if the one in the log must be changed.
     pub(super) fn look(&mut self, log: &mut LogTime, seen: &Seen) -> Option<i64> {
         let own_ms = log.now_ms(seen.boot_ms);
         let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
@@ -104,7 +104,11 @@ impl TimeKeeper {
             log.settle(seen.boot_ms, at_ms.max(own_ms));
         } else if let Some((others_ms, by_clocks_ms)) = seen.others_ms.zip(by_clocks_ms) {
             // This node may have received the log time late as a follower. Catch up as far as both sources confirm.
-            log.written(seen.boot_ms, others_ms.min(by_clocks_ms));
+            // A larger lag has another cause, and a jump would make pushes expire early.
+            let confirmed_ms = others_ms.min(by_clocks_ms);
+            if confirmed_ms.saturating_sub(own_ms) <= ON_ITS_WAY_MS_MAX {
+                log.written(seen.boot_ms, confirmed_ms);
+            }
         }
         let now_ms = log.now_ms(seen.boot_ms);
         let taken_ms = now_ms.saturating_add_signed(seen.ahead_ms.saturating_neg());
@@ -226,8 +230,10 @@ mod tests {
     }
 
     #[test]
-    fn neither_the_other_members_nor_the_clocks_alone_advance_a_known_log_time() {
-        for (others_ms, true_ms) in [(T + HOUR, Some(T)), (T + HOUR, None), (T, Some(T + HOUR))] {
+    fn a_known_log_time_advances_only_slightly_and_if_members_and_clocks_agree() {
+        for (others_ms, true_ms) in
+            [(T + 800, Some(T)), (T + 800, None), (T, Some(T + 800)), (T + HOUR, Some(T + HOUR))]
+        {
             let mut log = known();
             TimeKeeper::default()
                 .look(&mut log, &Seen { others_ms: Some(others_ms), true_ms, ..seen(10_000, T) });

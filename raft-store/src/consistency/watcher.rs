@@ -188,9 +188,14 @@ impl Watcher {
     ) {
         let own = self.replicas.node();
         let tables = &self.repairer.tables;
-        let others = reports.iter().filter(|(node, _)| **node != own);
+        // The comparison waits for the slowest member, so add the time since each response.
+        let boot_ms = self.clock.boot_ms();
+        let log_ms_now = |sample: &ClockSample| {
+            let log_ms = reports.get(&sample.node)?.time.log_ms?;
+            Some(log_ms.saturating_add(boot_ms.saturating_sub(sample.answered_ms)))
+        };
         // Take the earliest log time, so that no accepted push expires early.
-        let others_ms = others.filter_map(|(_, report)| report.time.log_ms).min();
+        let others_ms = samples.iter().filter(|sample| sample.node != own).filter_map(log_ms_now).min();
         let time = tables.time();
         let last_ms = tables.applied().at_ms;
         let logged = Logged { ahead_ms: time.ahead_ms, last_ms };
