@@ -113,7 +113,10 @@ async fn a_member_that_knows_no_leader_takes_the_time_from_nobody() {
     let group = world.start_node(NodeId(2)).await;
     let time = LeaderTime { log_ms: Some(1_000), ..LeaderTime::default() };
     let late = postcard::to_vec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
-    group.handle_call(NodeId(3), Level::NEWEST, RaftCall::Report, late.into()).await.expect("answered");
+    for _ in 0..2 {
+        let answer = group.handle_call(NodeId(3), Level::NEWEST, RaftCall::Report, late.clone().into());
+        answer.await.expect("answered");
+    }
     assert!(!group.knows_time());
     drop(group);
     world.stop_all().await;

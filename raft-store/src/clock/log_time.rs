@@ -3,8 +3,8 @@
 //! argument.
 //!
 //! - The leader advances the log time with its boot clock, from the last value that it knew.
-//! - Followers receive the log time once a second, and continue from it if they become leader. A restarted member
-//!   receives it again.
+//! - Followers receive the log time once a second, and continue from it if they become leader. One update may have
+//!   waited in a buffer for any length of time, so it is only a lower bound until the next update agrees with it.
 //! - After a restart of all members, the downtime is unknown. The wall clocks of a majority determine it before
 //!   anything is written.
 //!
@@ -19,7 +19,10 @@ const TOLERATED_MS: u64 = 500;
 const SETTLED_AFTER_MS: u64 = 10_000;
 /// The longest assumed transit time of the leader's log time. A member keeps its own estimate if that is ahead by no
 /// more.
-const ON_ITS_WAY_MS_MAX: u64 = 1_000;
+const TRANSIT_MS_MAX: u64 = 1_000;
+/// Consecutive updates agree if their transit times differ by at most this much. The leader waits longer for a response
+/// (`peers::ASK_TIMEOUT`) before its next update, so updates that waited in a buffer together do not agree.
+const JITTER_MS_MAX: u64 = 500;
 /// Subtracted from a member's own estimate at each update, so that a slightly fast clock does not drift ahead.
 const DRIFT_MS: u64 = 1;
 
@@ -32,12 +35,14 @@ pub(super) struct LogTime {
     boot_ms: u64,
     /// False after a start, when the member knows the time of its last entry but not how long ago that was.
     is_known: bool,
+    /// The last update from a leader, minus the boot clock's reading when it arrived.
+    last_update_ms: Option<i128>,
 }
 
 impl LogTime {
     /// The estimate at start. `at_ms` is the time of the last applied entry.
     pub(super) fn new(boot_ms: u64, at_ms: u64) -> Self {
-        Self { at_ms, boot_ms, is_known: false }
+        Self { at_ms, boot_ms, is_known: false, last_update_ms: None }
     }
 
     pub(super) fn is_known(&self) -> bool {
@@ -57,13 +62,18 @@ impl LogTime {
 
     /// Updates the estimate with the log time that the leader sent.
     pub(super) fn update_from_leader(&mut self, boot_ms: u64, at_ms: u64) {
+        let update_ms = i128::from(at_ms) - i128::from(boot_ms);
+        let previous_ms = self.last_update_ms.replace(update_ms);
+        if previous_ms.is_none_or(|previous_ms| previous_ms.abs_diff(update_ms) > JITTER_MS_MAX.into()) {
+            return self.written(boot_ms, at_ms);
+        }
         let own_ms = self.now_ms(boot_ms).saturating_sub(DRIFT_MS);
-        let is_right = self.is_known && own_ms > at_ms && own_ms - at_ms <= ON_ITS_WAY_MS_MAX;
+        let is_right = own_ms > at_ms && own_ms - at_ms <= TRANSIT_MS_MAX;
         self.settle(boot_ms, if is_right { own_ms } else { at_ms });
     }
 
     fn settle(&mut self, boot_ms: u64, at_ms: u64) {
-        *self = Self { at_ms, boot_ms, is_known: true };
+        (self.at_ms, self.boot_ms, self.is_known) = (at_ms, boot_ms, true);
     }
 }
 
@@ -91,24 +101,18 @@ pub(crate) struct TimeKeeper {
 }
 
 impl TimeKeeper {
-    /// Establishes the log time if this leader does not know it, or catches up if it lags slightly. Returns the new
-    /// offset if the one in the log must be changed.
+    /// Establishes the log time if this leader does not know it. Returns the new offset if the one in the log must be
+    /// changed.
     pub(super) fn look(&mut self, log: &mut LogTime, seen: &Seen) -> Option<i64> {
-        let own_ms = log.now_ms(seen.boot_ms);
-        let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
         if !log.is_known() {
+            let own_ms = log.now_ms(seen.boot_ms);
+            let by_update_ms = log.last_update_ms.map(|_| own_ms);
+            let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
             let asks_since_ms = *self.asks_since_ms.get_or_insert(seen.boot_ms);
             let gives_up = (seen.boot_ms - asks_since_ms >= ASKS_FOR_MS).then_some(own_ms);
             let first_ms = seen.is_first.then_some(seen.wall_ms.max(1));
-            let at_ms = seen.others_ms.or(by_clocks_ms).or(first_ms).or(gives_up)?;
+            let at_ms = seen.others_ms.or(by_update_ms).or(by_clocks_ms).or(first_ms).or(gives_up)?;
             log.settle(seen.boot_ms, at_ms.max(own_ms));
-        } else if let Some((others_ms, by_clocks_ms)) = seen.others_ms.zip(by_clocks_ms) {
-            // This node may have received the log time late as a follower. Catch up as far as both sources confirm.
-            // A larger lag has another cause, and a jump would make pushes expire early.
-            let confirmed_ms = others_ms.min(by_clocks_ms);
-            if confirmed_ms.saturating_sub(own_ms) <= ON_ITS_WAY_MS_MAX {
-                log.written(seen.boot_ms, confirmed_ms);
-            }
         }
         let now_ms = log.now_ms(seen.boot_ms);
         let taken_ms = now_ms.saturating_add_signed(seen.ahead_ms.saturating_neg());
@@ -137,6 +141,7 @@ mod tests {
     fn known() -> LogTime {
         let mut log = restarted();
         log.update_from_leader(10_000, T);
+        log.update_from_leader(10_000, T);
         log
     }
 
@@ -163,7 +168,8 @@ mod tests {
     fn a_leader_that_nobody_followed_leaves_nothing_behind() {
         let mut log = known();
         log.update_from_leader(11_000, T - YEAR);
-        assert_eq!(log.now_ms(11_000), T - YEAR);
+        log.update_from_leader(12_000, T - YEAR + 1_000);
+        assert_eq!(log.now_ms(12_000), T - YEAR + 1_000);
     }
 
     #[test]
@@ -217,28 +223,50 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_received_the_log_time_late_catches_up_and_reports_no_change_of_clocks() {
-        let (mut log, mut keeper) = (restarted(), TimeKeeper::default());
-        // The only update since the restart was 800 ms in transit.
+    fn a_member_knows_the_log_time_after_two_updates_that_agree() {
+        let mut log = restarted();
         log.update_from_leader(10_800, T);
-        for elapsed_ms in (1_000..20_000).step_by(1_000) {
-            let look =
-                Seen { others_ms: Some(T + elapsed_ms - 5), ..seen(10_000 + elapsed_ms, T + elapsed_ms) };
-            assert_eq!(keeper.look(&mut log, &look), None);
-            assert_eq!(log.now_ms(look.boot_ms), T + elapsed_ms - 5);
+        log.update_from_leader(11_000, T + 1_000);
+        assert!(!log.is_known());
+        log.update_from_leader(12_030, T + 2_000);
+        assert_eq!((log.is_known(), log.now_ms(12_030)), (true, T + 2_029));
+    }
+
+    #[test]
+    fn updates_that_waited_while_a_member_was_paused_do_not_set_its_time_back() {
+        for sent in [[1_000, 2_000, 3_000], [3_000, 2_000, 1_000]] {
+            let mut log = known();
+            for sent_ms in sent {
+                log.update_from_leader(16_000, T + sent_ms);
+            }
+            assert_eq!((log.is_known(), log.now_ms(16_000)), (true, T + 6_000));
         }
     }
 
     #[test]
-    fn a_known_log_time_advances_only_slightly_and_if_members_and_clocks_agree() {
-        for (others_ms, true_ms) in
-            [(T + 800, Some(T)), (T + 800, None), (T, Some(T + 800)), (T + HOUR, Some(T + HOUR))]
-        {
-            let mut log = known();
-            TimeKeeper::default()
-                .look(&mut log, &Seen { others_ms: Some(others_ms), true_ms, ..seen(10_000, T) });
-            assert_eq!(log.now_ms(10_000), T);
+    fn a_new_leader_with_one_late_update_takes_the_time_from_the_other_members() {
+        let mut log = restarted();
+        log.update_from_leader(13_000, T + 1_000);
+        let look = Seen { others_ms: Some(T + 4_000), ..seen(13_000, T + 4_000) };
+        TimeKeeper::default().look(&mut log, &look);
+        assert_eq!(log.now_ms(13_000), T + 4_000);
+    }
+
+    #[test]
+    fn a_new_leader_with_one_update_neither_waits_for_clocks_nor_follows_them() {
+        for true_ms in [None, Some(T + HOUR)] {
+            let mut log = restarted();
+            log.update_from_leader(11_000, T + 4_000);
+            TimeKeeper::default().look(&mut log, &Seen { true_ms, ..seen(11_000, T + HOUR) });
+            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, T + 4_000));
         }
+    }
+
+    #[test]
+    fn a_known_log_time_follows_neither_clocks_nor_members() {
+        let mut log = known();
+        TimeKeeper::default().look(&mut log, &Seen { others_ms: Some(T + 900), ..seen(10_000, T + 900) });
+        assert_eq!(log.now_ms(10_000), T);
     }
 
     #[test]

@@ -251,8 +251,8 @@ impl ControlGroup {
         self.inner.clock.now_ms()
     }
 
-    /// Whether [`Self::now_ms`] is reliable. After a restart of all nodes, the leader must first establish the log
-    /// time.
+    /// Whether [`Self::now_ms`] is reliable. After a restart, a member must first receive the log time or, as leader,
+    /// establish it.
     pub fn knows_time(&self) -> bool {
         *self.inner.clock.is_known().borrow()
     }
