@@ -10,7 +10,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::transport::{Transport, TransportError};
 
-/// The timeout of an RPC that is not part of Raft. Two round-trip times are added to it.
+/// The timeout of an RPC that is not part of Raft. Two round-trip times are added to it. It must exceed
+/// `JITTER_MS_MAX` in `clock/log_time.rs`.
 const ASK_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The members' addresses according to the latest membership. openraft keeps using clients that it created for an older

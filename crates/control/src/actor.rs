@@ -360,7 +360,7 @@ impl Actor {
                 "this node is no longer the leader; closing the links to all edges"
             );
         }
-        // After a restart of all nodes, the log time may not be established yet. The next tick checks again.
+        // A new leader may not have established the log time yet. The next tick checks again.
         if is_leader && self.group.knows_time() {
             tracing::info!(term, "this node is the leader; waiting for edges to resume");
             let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());

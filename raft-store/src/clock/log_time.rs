@@ -33,7 +33,8 @@ pub(super) struct LogTime {
     at_ms: u64,
     /// The boot clock's reading that corresponds to `at_ms`.
     boot_ms: u64,
-    /// False after a start, when the member knows the time of its last entry but not how long ago that was.
+    /// False after a start, when the member knows the time of its last entry but not how long ago that was, and after
+    /// an update that set the estimate back.
     is_known: bool,
     /// The last update from a leader, minus the boot clock's reading when it arrived.
     last_update_ms: Option<i128>,
@@ -64,12 +65,15 @@ impl LogTime {
     pub(super) fn update_from_leader(&mut self, boot_ms: u64, at_ms: u64) {
         let update_ms = i128::from(at_ms) - i128::from(boot_ms);
         let previous_ms = self.last_update_ms.replace(update_ms);
-        if previous_ms.is_none_or(|previous_ms| previous_ms.abs_diff(update_ms) > JITTER_MS_MAX.into()) {
-            return self.written(boot_ms, at_ms);
-        }
+        let agrees =
+            previous_ms.is_some_and(|previous_ms| previous_ms.abs_diff(update_ms) <= JITTER_MS_MAX.into());
         let own_ms = self.now_ms(boot_ms).saturating_sub(DRIFT_MS);
-        let is_right = own_ms > at_ms && own_ms - at_ms <= TRANSIT_MS_MAX;
-        self.settle(boot_ms, if is_right { own_ms } else { at_ms });
+        // An update that is far behind was either delayed, or this member's estimate is wrong. Assume the latter, so
+        // that no push expires early.
+        let is_far_behind = own_ms.saturating_sub(at_ms) > TRANSIT_MS_MAX;
+        self.at_ms = if is_far_behind { at_ms } else { own_ms.max(at_ms) };
+        self.boot_ms = boot_ms;
+        self.is_known = agrees || (self.is_known && !is_far_behind);
     }
 
     fn settle(&mut self, boot_ms: u64, at_ms: u64) {
@@ -106,8 +110,10 @@ impl TimeKeeper {
     pub(super) fn look(&mut self, log: &mut LogTime, seen: &Seen) -> Option<i64> {
         if !log.is_known() {
             let own_ms = log.now_ms(seen.boot_ms);
-            let by_update_ms = log.last_update_ms.map(|_| own_ms);
             let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
+            // After an update, the clocks only correct its transit time, because they may have been changed.
+            let nearby_ms = by_clocks_ms.filter(|at_ms| at_ms.saturating_sub(own_ms) <= TRANSIT_MS_MAX);
+            let by_update_ms = log.last_update_ms.map(|_| nearby_ms.unwrap_or(own_ms));
             let asks_since_ms = *self.asks_since_ms.get_or_insert(seen.boot_ms);
             let gives_up = (seen.boot_ms - asks_since_ms >= ASKS_FOR_MS).then_some(own_ms);
             let first_ms = seen.is_first.then_some(seen.wall_ms.max(1));
@@ -168,8 +174,7 @@ mod tests {
     fn a_leader_that_nobody_followed_leaves_nothing_behind() {
         let mut log = known();
         log.update_from_leader(11_000, T - YEAR);
-        log.update_from_leader(12_000, T - YEAR + 1_000);
-        assert_eq!(log.now_ms(12_000), T - YEAR + 1_000);
+        assert_eq!(log.now_ms(11_000), T - YEAR);
     }
 
     #[test]
@@ -233,32 +238,27 @@ mod tests {
     }
 
     #[test]
-    fn updates_that_waited_while_a_member_was_paused_do_not_set_its_time_back() {
-        for sent in [[1_000, 2_000, 3_000], [3_000, 2_000, 1_000]] {
-            let mut log = known();
-            for sent_ms in sent {
-                log.update_from_leader(16_000, T + sent_ms);
+    fn a_new_leader_whose_updates_were_late_takes_the_time_from_the_other_members() {
+        for sent in [&[1_000][..], &[1_000, 2_000, 3_000], &[3_000, 2_000, 1_000]] {
+            for mut log in [restarted(), known()] {
+                // The member was paused, and reads all updates at once.
+                sent.iter().for_each(|sent_ms| log.update_from_leader(16_000, T + sent_ms));
+                let look = Seen { others_ms: Some(T + 6_000), ..seen(16_000, T + 6_000) };
+                TimeKeeper::default().look(&mut log, &look);
+                assert_eq!(log.now_ms(16_000), T + 6_000, "{sent:?}");
             }
-            assert_eq!((log.is_known(), log.now_ms(16_000)), (true, T + 6_000));
         }
     }
 
     #[test]
-    fn a_new_leader_with_one_late_update_takes_the_time_from_the_other_members() {
-        let mut log = restarted();
-        log.update_from_leader(13_000, T + 1_000);
-        let look = Seen { others_ms: Some(T + 4_000), ..seen(13_000, T + 4_000) };
-        TimeKeeper::default().look(&mut log, &look);
-        assert_eq!(log.now_ms(13_000), T + 4_000);
-    }
-
-    #[test]
-    fn a_new_leader_with_one_update_neither_waits_for_clocks_nor_follows_them() {
-        for true_ms in [None, Some(T + HOUR)] {
+    fn a_new_leader_with_one_update_does_not_wait_for_clocks_and_follows_them_only_slightly() {
+        for (true_ms, log_ms) in
+            [(None, T + 4_000), (Some(T + HOUR), T + 4_000), (Some(T + 4_800), T + 4_800)]
+        {
             let mut log = restarted();
             log.update_from_leader(11_000, T + 4_000);
             TimeKeeper::default().look(&mut log, &Seen { true_ms, ..seen(11_000, T + HOUR) });
-            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, T + 4_000));
+            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, log_ms));
         }
     }
 

@@ -251,8 +251,8 @@ impl ControlGroup {
         self.inner.clock.now_ms()
     }
 
-    /// Whether [`Self::now_ms`] is reliable. After a restart, a member must first receive the log time or, as leader,
-    /// establish it.
+    /// Whether [`Self::now_ms`] is reliable. After a restart or a long delayed update, a member must first receive the
+    /// log time again or, as leader, establish it.
     pub fn knows_time(&self) -> bool {
         *self.inner.clock.is_known().borrow()
     }
