@@ -28,6 +28,17 @@ use crate::storage::{
 /// name counts as erased. Apply depends on this.
 const COMPLETIONS_MAX: usize = 64;
 
+/// Says whose devices a push went to, according to the history of their users.
+pub(crate) trait FormerUsers {
+    /// Returns whether every terminal of the audience had a user who has since been erased. The terminal may have
+    /// another user now, or be deleted.
+    fn are_all_erased(&self, tables: &impl Read) -> Result<bool, StoreError>;
+
+    /// Returns whether a terminal of the audience had a user who has left it, and has not been erased. The work is
+    /// bounded by `named`, the number of terminals that the audience names.
+    fn is_any_kept(&self, tables: &impl Read, named: usize) -> Result<bool, StoreError>;
+}
+
 /// An app that has unfinished erasures. The methods look up its erased users and terminals.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Erased(AppId);
@@ -79,14 +90,13 @@ impl Erased {
         Ok(self.terminal(tables, terminal)?.is_some_and(|row| id <= row.event))
     }
 
-    /// Returns whether a push can only have been for erased users. `has_only_erased_recipients` decides for a push by
-    /// id whose terminals were not erased with their user.
+    /// Returns whether a push can only have been for erased users.
     pub(crate) fn has_push(
         self,
         tables: &impl Read,
         push: PushId,
         provenance: Option<&Provenance<'_>>,
-        has_only_erased_recipients: &impl Fn() -> Result<bool, StoreError>,
+        former: &impl FormerUsers,
     ) -> Result<bool, StoreError> {
         let audience = match provenance.map(|it| &it.request.audience) {
             Some(WrittenAudience::Whole(audience)) => Cow::Borrowed(&**audience),
@@ -98,9 +108,9 @@ impl Erased {
                 _ => return Ok(false),
             },
             // A push from below level 8 has no record of its audience, and no fallback for users without a device.
-            None => return has_only_erased_recipients(),
+            None => return former.are_all_erased(tables),
         };
-        self.has_all(tables, push, &audience, has_only_erased_recipients)
+        self.has_all(tables, push, &audience, former)
     }
 
     fn has_all(
@@ -108,14 +118,17 @@ impl Erased {
         tables: &impl Read,
         push: PushId,
         audience: &Audience,
-        has_only_erased_recipients: &impl Fn() -> Result<bool, StoreError>,
+        former: &impl FormerUsers,
     ) -> Result<bool, StoreError> {
-        let of_member = |member| self.has_all(tables, push, member, has_only_erased_recipients);
+        let of_member = |member| self.has_all(tables, push, member, former);
         match audience {
             Audience::Aliases(names) => all(names, |name| self.has_user(tables, push, name)),
             Audience::Terminals(ids) | Audience::Known(ids) => {
-                Ok(all(ids, |id| Ok(self.terminal(tables, id)?.is_some_and(|row| push <= row.push)))?
-                    || has_only_erased_recipients()?)
+                if all(ids, |id| Ok(self.terminal(tables, id)?.is_some_and(|row| push <= row.push)))? {
+                    Ok(!former.is_any_kept(tables, ids.len())?)
+                } else {
+                    former.are_all_erased(tables)
+                }
             }
             // Skip the members that an earlier erasure has replaced with `not all`.
             Audience::Or(members) => {

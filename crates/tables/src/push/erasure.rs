@@ -3,6 +3,7 @@
 use cluster_proto::{
     AppId, PushKind, State, TerminalNo,
     provenance::{Provenance, WrittenAudience},
+    rows::FormerUser,
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
@@ -12,7 +13,7 @@ use super::{
     sets::PushSets,
 };
 use crate::{
-    erased::{self, Erased},
+    erased::{self, Erased, FormerUsers},
     storage::{db::Read, error::StoreError, view::View},
     terminal::{
         attributes::aliased,
@@ -32,28 +33,34 @@ pub(super) fn is_hidden(
     push: &PushSets,
 ) -> Result<bool, StoreError> {
     let Some(erased) = erased else { return Ok(false) };
-    erased.has_push(tables, push.id, push.provenance(tables)?.as_ref(), &|| {
-        push.has_only_erased_recipients(tables)
-    })
+    erased.has_push(tables, push.id, push.provenance(tables)?.as_ref(), push)
+}
+
+impl FormerUsers for PushSets {
+    fn are_all_erased(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        let users = self.former_users(tables, DEVICES_MAX)?;
+        let erased = users.iter().filter(|user| user.alias.is_empty()).count() as u64;
+        Ok(erased > 0 && erased == self.row.audience_len)
+    }
+
+    fn is_any_kept(&self, tables: &impl Read, named: usize) -> Result<bool, StoreError> {
+        Ok(self.former_users(tables, named.max(DEVICES_MAX))?.iter().any(|user| !user.alias.is_empty()))
+    }
 }
 
 impl PushSets {
-    /// Returns whether the history attributes every terminal of the audience to a user who has since been erased. The
-    /// terminal may have another user now, or be deleted.
-    pub(crate) fn has_only_erased_recipients(&self, tables: &impl Read) -> Result<bool, StoreError> {
-        if self.row.kind != PushKind::Identity || !(1..=DEVICES_MAX as u64).contains(&self.row.audience_len) {
-            return Ok(false);
-        }
-        let mut erased = 0;
-        for (id, terminals) in by_release(tables, self, self.audience(tables)?)? {
-            for no in terminals.iter().map(TerminalNo) {
-                if !history::had_erased_user(tables, self.row.app, no, id)? {
-                    return Ok(false);
+    /// Returns the users who have left terminals of the audience since this push went out to them. Returns none for a
+    /// push to a topic, or to more than `limit` terminals.
+    fn former_users(&self, tables: &impl Read, limit: usize) -> Result<Vec<FormerUser>, StoreError> {
+        let mut users = Vec::new();
+        if self.row.kind == PushKind::Identity && self.row.audience_len <= limit as u64 {
+            for (id, terminals) in by_release(tables, self, self.audience(tables)?)? {
+                for no in terminals.iter().map(TerminalNo) {
+                    users.extend(history::first_to_leave(tables, self.row.app, no, id)?);
                 }
-                erased += 1;
             }
         }
-        Ok(erased == self.row.audience_len)
+        Ok(users)
     }
 }
 

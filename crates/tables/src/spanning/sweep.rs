@@ -190,7 +190,7 @@ fn sweep_push(txn: &mut Txn<'_>, erased: Erased, id: PushId) -> Result<bool, Sto
     let Some(push) = PushSets::open_by_own_id(txn, id)? else { return Ok(true) };
     let mut provenance = push.provenance(txn)?;
     txn.budget.charge(provenance.as_ref().map_or(0, erased::count_names));
-    if erased.has_push(txn, id, provenance.as_ref(), &|| push.has_only_erased_recipients(txn))? {
+    if erased.has_push(txn, id, provenance.as_ref(), &push)? {
         if !isolate(txn, id)? {
             return Ok(false);
         }

@@ -197,6 +197,27 @@ fn pushes_by_id_are_erased_with_the_user_whose_devices_have_another_user_or_are_
 }
 
 #[test]
+fn pushes_by_id_to_the_previous_user_of_a_device_stay_until_that_user_is_erased() {
+    let mut store = store(2, 1);
+    let by_id = |store: &mut Store, no| send(store, to(Audience::Terminals(vec![id(no)])), Vec::new());
+    let mut to_previous = Vec::new();
+    for user in [NAME, "previous", NAME] {
+        store.apply(set_alias(1..=2, user));
+        let sent = [0, 1].map(|no| by_id(&mut store, no));
+        to_previous.extend(sent.into_iter().filter(|_| user != NAME));
+    }
+    // The second device stays, because it has no user when the erasure begins.
+    store.apply(set_alias([2], ""));
+
+    erase(&mut store, NAME);
+    assert_eq!(listed(&store, None), to_previous);
+    sweep(&mut store, 2_000);
+    assert_eq!(listed(&store, Some("previous")), to_previous);
+    erase(&mut store, "previous");
+    assert_eq!(listed(&store, None), []);
+}
+
+#[test]
 fn the_many_former_devices_of_a_shared_alias_are_covered_in_several_commands() {
     let mut store = store(1, 600);
     store.apply(set_alias(1..=600, ""));

@@ -141,20 +141,21 @@ pub(crate) fn left_by(tables: &impl Read, app: AppId, user: u32) -> Result<Roari
     Ok(devices)
 }
 
-/// Returns whether the user that a terminal had when a push or wave got its id has since been [erased](remove_name).
-pub(crate) fn had_erased_user(
+/// Returns the user that a terminal had when a push or wave got its id, if that user has left the terminal since. The
+/// alias of an [erased](remove_name) user is empty.
+pub(crate) fn first_to_leave(
     tables: &impl Read,
     app: AppId,
     no: TerminalNo,
     id: PushId,
-) -> Result<bool, StoreError> {
+) -> Result<Option<FormerUser>, StoreError> {
     let [from, end] = [id, PushId(u64::MAX)].map(|push| keys::former_user(app, no, push));
-    let mut is_erased = false;
+    let mut former = None;
     tables.scan(&from, end, &mut |key, bytes| {
-        is_erased = FormerUser::decode(key, bytes)?.alias.is_empty();
+        former = Some(FormerUser::decode(key, bytes)?);
         Ok(false)
     })?;
-    Ok(is_erased)
+    Ok(former)
 }
 
 /// Records that a user leaves a terminal, unless no push is stored, or none has been accepted since the previous user
