@@ -300,16 +300,16 @@ pub(crate) async fn remove(
 }
 
 /// Transfers leadership to `to`, or else to the voter with the longest log, but never to a member of `unfit`. Waits
-/// until another node leads.
+/// until another node leads, or this one is elected again.
 pub(crate) async fn transfer_leader(
     raft: &Raft,
     to: Option<NodeId>,
     unfit: &BTreeSet<NodeId>,
 ) -> Result<(), MembershipError> {
     let mut metrics = raft.metrics();
-    let (own, leader) = {
+    let (own, term, leader) = {
         let now = metrics.borrow_watched();
-        (now.id, now.current_leader)
+        (now.id, now.current_term, now.current_leader)
     };
     if leader != Some(own) {
         return Err(MembershipError::NotLeader { leader: leader.map(NodeId) });
@@ -333,8 +333,18 @@ pub(crate) async fn transfer_leader(
     raft.trigger().transfer_leader(to.id.0).await.map_err(|_| MembershipError::Stopped)?;
     let handed_over = async {
         loop {
-            if metrics.borrow_watched().current_leader.is_some_and(|leader| leader != own) {
-                return Ok(());
+            let (new_term, leader) = {
+                let now = metrics.borrow_watched();
+                (now.current_term, now.current_leader)
+            };
+            match leader {
+                Some(leader) if leader != own => return Ok(()),
+                Some(_) if new_term > term => {
+                    let reason =
+                        "it did not take over, and the leader was elected again; try again".to_owned();
+                    return Err(MembershipError::Declined { node: to.id, reason });
+                }
+                _ => {}
             }
             metrics.changed().await.map_err(|_| MembershipError::Stopped)?;
         }

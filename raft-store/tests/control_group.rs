@@ -240,6 +240,25 @@ async fn leadership_goes_where_it_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_ends_when_the_same_leader_is_elected_again() {
+    let world = World::start(3, usual).await;
+    let (old, _) = world.leader(&[]).await;
+    let target = world.ids().into_iter().find(|id| *id != old).expect("another");
+    world.wires.cut(target, true);
+    let declined = async {
+        // The third member may win the election instead.
+        loop {
+            let transferred = world.leader(&[target]).await.1.transfer_leader(Some(target)).await;
+            if matches!(transferred, Err(MembershipError::Declined { node, .. }) if node == target) {
+                return;
+            }
+        }
+    };
+    tokio::time::timeout(crate::support::LIMIT, declined).await.expect("in time");
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_says_who_leads_and_does_nothing() {
     let world = World::start(3, usual).await;
     world.write("app").await;
