@@ -108,6 +108,14 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
             Err(Failure::Usage("--app and --all-apps exclude each other: give only one".to_owned()))
         }
         None => issue(args.issue, client, out).await,
+        Some(TokenCommand::List { issued_by: Some(issuer) })
+            if !issuer.is_empty() && !is_token_id(&issuer) =>
+        {
+            Err(Failure::Usage(
+                "--issued-by takes a token's id of 16 hexadecimal digits, which `carillon token list` shows"
+                    .to_owned(),
+            ))
+        }
         Some(TokenCommand::List { issued_by }) => {
             level::require(Feature::TokenIssuers, &[("--issued-by", issued_by.is_some())], client).await?;
             let issued_by = issued_by.unwrap_or_default().to_lowercase();
@@ -246,9 +254,7 @@ impl Which {
             }
         }
         match self.which {
-            Some(id) if id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
-                asked.id = id.to_lowercase()
-            }
+            Some(id) if is_token_id(&id) => asked.id = id.to_lowercase(),
             // The argument is a token. Sent as a name, it would revoke nothing and be written to the audit log.
             Some(token) if token.starts_with("eyJ") && token.matches('.').count() == 2 => asked.token = token,
             Some(name) => asked.name = name,
@@ -256,6 +262,10 @@ impl Which {
         }
         Ok(asked)
     }
+}
+
+fn is_token_id(text: &str) -> bool {
+    text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn json(token: &admin::Token) -> serde_json::Value {

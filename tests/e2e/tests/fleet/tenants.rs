@@ -129,6 +129,7 @@ fn tokens_are_listed_by_their_issuer_and_revoked_with_it() {
     assert_eq!(site.json(&counted)["issued_still_valid"], 2);
     assert_eq!(site.json(&other.calls(&counted))["issued_still_valid"], 0);
     assert!(site.ok("audit --json").contains("outlives its issuer"));
+    assert!(site.fails("token list --issued-by parent").contains("--issued-by takes a token's id"));
 
     let revoke = format!("token revoke {} --with-issued", parent.id);
     assert!(!site.ok(&other.calls(&list)).contains(&child.id));
@@ -138,7 +139,10 @@ fn tokens_are_listed_by_their_issuer_and_revoked_with_it() {
     assert_eq!(validity(), [true; 4]);
     assert_eq!(site.json(&format!("token revoke {}", parent.id))["issued_still_valid"], 2);
     assert_eq!(validity(), [false, true, true, true]);
-    assert_eq!(site.json(&revoke)["issued_still_valid"], 0);
+    let revoked = site.json(&revoke);
+    assert_eq!(revoked["issued_still_valid"], 0);
+    let shown = revoked["tokens"].as_array().expect("tokens");
+    assert!(shown.len() == 3 && shown.iter().all(|token| token["last_used"] != 0), "{revoked}");
     assert_eq!(validity(), [false, false, false, true]);
 }
 

@@ -72,8 +72,15 @@ impl Services {
             }
         }
         let MatchingTokens { count: revoked, shown, .. } = selection.found;
-        let tokens = shown.into_iter().map(|token| self.described_token(token)).collect();
+        let tokens = shown.into_iter().map(|token| self.described_token(self.with_last_use(token))).collect();
         Ok(admin::RevokeTokenResponse { revoked, tokens, issued_still_valid: issued.count })
+    }
+
+    /// Adds the last use, which may not be in the tables yet, and is not in a token's text.
+    fn with_last_use(&self, token: TokenRow) -> TokenRow {
+        let known = [self.authorizer.token_usage().get(&token.id), self.tables.token(&token.id)];
+        let used_s = known.into_iter().flatten().map(|row| row.used_s).fold(token.used_s, u64::max);
+        TokenRow { used_s, ..token }
     }
 
     /// Revokes the selection, unless that is done, and the issued tokens, in one command.
