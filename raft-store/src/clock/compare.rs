@@ -32,6 +32,8 @@ pub(crate) struct ClockSample {
 pub(super) struct ClockComparison {
     /// The true time minus the leader's boot clock; `None` unless a majority of the voters agrees.
     pub(super) epoch_ms: Option<i64>,
+    /// Like `epoch_ms`, but a lower bound of every voter's clock; `None` unless all voters responded.
+    pub(super) earliest_epoch_ms: Option<i64>,
     pub(super) clocks: Clocks,
 }
 
@@ -50,7 +52,9 @@ pub(super) fn compare(samples: &[ClockSample], voters: &BTreeSet<NodeId>, own: N
     let own_ms = samples.iter().find(|sample| sample.node == own).map(|sample| sample.epoch_ms());
     let right_ms = epoch_ms.or(own_ms).unwrap_or_default();
     let ahead_ms = samples.iter().map(|sample| (sample.node, sample.ahead_ms(right_ms))).collect();
-    ClockComparison { epoch_ms, clocks: Clocks { agreed: epoch_ms.is_some(), ahead_ms } }
+    let earliest = votes.iter().map(|vote| vote.wall_ms as i64 - vote.answered_ms as i64).min();
+    let earliest_epoch_ms = earliest.filter(|_| votes.len() == voters.len());
+    ClockComparison { epoch_ms, earliest_epoch_ms, clocks: Clocks { agreed: epoch_ms.is_some(), ahead_ms } }
 }
 
 /// The time of a group of agreeing clocks: the leader's if it is among them, because that sample is exact, or else the
@@ -104,6 +108,13 @@ mod tests {
 
     fn off(found: &ClockComparison) -> Vec<u64> {
         found.clocks.off().map(|(node, _)| node.0).collect()
+    }
+
+    #[test]
+    fn the_earliest_clock_is_a_lower_bound_and_needs_every_voter() {
+        let earliest = found(3, &[Some(900), Some(0), Some(300)]).earliest_epoch_ms;
+        assert_eq!(earliest, Some(NOW as i64 - 5_010));
+        assert_eq!(found(3, &[Some(900), None, Some(300)]).earliest_epoch_ms, None);
     }
 
     #[test]

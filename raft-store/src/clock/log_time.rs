@@ -89,6 +89,8 @@ pub(super) struct Seen {
     pub(super) wall_ms: u64,
     /// The time on which a majority of the voters agrees, if any.
     pub(super) true_ms: Option<u64>,
+    /// A time that the clocks of all voters have reached, if all of them responded.
+    pub(super) earliest_ms: Option<u64>,
     /// The log time according to the members that still know it.
     pub(super) others_ms: Option<u64>,
     /// The offset stored in the log: how far the log time is ahead of the true time.
@@ -105,20 +107,25 @@ pub(crate) struct TimeKeeper {
 }
 
 impl TimeKeeper {
-    /// Establishes the log time if this leader does not know it. Returns the new offset if the one in the log must be
-    /// changed.
+    /// Establishes the log time if this leader does not know it, and makes up for transit times. Returns the new offset
+    /// if the one in the log must be changed.
     pub(super) fn look(&mut self, log: &mut LogTime, seen: &Seen) -> Option<i64> {
         if !log.is_known() {
             let own_ms = log.now_ms(seen.boot_ms);
             let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
-            // After an update, the clocks only correct its transit time, because they may have been changed.
-            let nearby_ms = by_clocks_ms.filter(|at_ms| at_ms.saturating_sub(own_ms) <= TRANSIT_MS_MAX);
-            let by_update_ms = log.last_update_ms.map(|_| nearby_ms.unwrap_or(own_ms));
+            let by_update_ms = log.last_update_ms.map(|_| own_ms);
             let asks_since_ms = *self.asks_since_ms.get_or_insert(seen.boot_ms);
             let gives_up = (seen.boot_ms - asks_since_ms >= ASKS_FOR_MS).then_some(own_ms);
             let first_ms = seen.is_first.then_some(seen.wall_ms.max(1));
             let at_ms = seen.others_ms.or(by_update_ms).or(by_clocks_ms).or(first_ms).or(gives_up)?;
             log.settle(seen.boot_ms, at_ms.max(own_ms));
+        }
+        // Each change of leader loses a transit time. A larger lag means that the clocks were changed. Only the earliest
+        // clock counts, because following each leader's own would add up their skew.
+        if let Some(earliest_ms) = seen.earliest_ms.map(|at_ms| at_ms.saturating_add_signed(seen.ahead_ms))
+            && earliest_ms.saturating_sub(log.now_ms(seen.boot_ms)) <= TRANSIT_MS_MAX
+        {
+            log.written(seen.boot_ms, earliest_ms);
         }
         let now_ms = log.now_ms(seen.boot_ms);
         let taken_ms = now_ms.saturating_add_signed(seen.ahead_ms.saturating_neg());
@@ -152,7 +159,13 @@ mod tests {
     }
 
     fn seen(boot_ms: u64, true_ms: u64) -> Seen {
-        Seen { boot_ms, wall_ms: true_ms, true_ms: Some(true_ms), ..Seen::default() }
+        Seen {
+            boot_ms,
+            wall_ms: true_ms,
+            true_ms: Some(true_ms),
+            earliest_ms: Some(true_ms),
+            ..Seen::default()
+        }
     }
 
     #[test]
@@ -251,22 +264,46 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_with_one_update_does_not_wait_for_clocks_and_follows_them_only_slightly() {
-        for (true_ms, log_ms) in
-            [(None, T + 4_000), (Some(T + HOUR), T + 4_000), (Some(T + 4_800), T + 4_800)]
-        {
+    fn a_new_leader_with_one_update_neither_waits_for_clocks_nor_follows_a_jump() {
+        for true_ms in [None, Some(T + HOUR)] {
             let mut log = restarted();
             log.update_from_leader(11_000, T + 4_000);
             TimeKeeper::default().look(&mut log, &Seen { true_ms, ..seen(11_000, T + HOUR) });
-            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, log_ms));
+            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, T + 4_000));
         }
     }
 
+    /// Returns the error of the log time after 20 changes of leader, and whether the offset was changed. Updates are
+    /// 200 ms in transit, and every second leader's clock is `skew_ms` ahead.
+    fn after_changes_of_leader(skew_ms: u64) -> (i64, bool) {
+        let (mut leader, mut elapsed_ms, mut ahead_ms, mut is_changed) = (known(), 0, 0, false);
+        for term in 0..20 {
+            let (mut next, mut keeper) = (restarted(), TimeKeeper::default());
+            for _ in 0..2 {
+                elapsed_ms += 1_000;
+                next.update_from_leader(10_200 + elapsed_ms, leader.now_ms(10_000 + elapsed_ms));
+            }
+            for _ in 0..15 {
+                elapsed_ms += 1_000;
+                let true_ms = Some(T + elapsed_ms + term % 2 * skew_ms);
+                let look = Seen { true_ms, ahead_ms, ..seen(10_000 + elapsed_ms, T + elapsed_ms) };
+                if let Some(offset_ms) = keeper.look(&mut next, &look) {
+                    (ahead_ms, is_changed) = (offset_ms, true);
+                }
+            }
+            leader = next;
+        }
+        (leader.now_ms(10_000 + elapsed_ms) as i64 - (T + elapsed_ms) as i64, is_changed)
+    }
+
     #[test]
-    fn a_known_log_time_follows_neither_clocks_nor_members() {
-        let mut log = known();
-        TimeKeeper::default().look(&mut log, &Seen { others_ms: Some(T + 900), ..seen(10_000, T + 900) });
-        assert_eq!(log.now_ms(10_000), T);
+    fn transit_times_do_not_add_up_over_changes_of_leader() {
+        assert_eq!(after_changes_of_leader(0), (0, false));
+    }
+
+    #[test]
+    fn skew_between_leaders_never_advances_the_log_time() {
+        assert!([400, 900, 1_900].into_iter().all(|skew_ms| after_changes_of_leader(skew_ms).0 <= 0));
     }
 
     #[test]

@@ -162,6 +162,9 @@ impl Clock {
             boot_ms: now.boot_ms,
             wall_ms: now.wall_ms,
             true_ms: found.epoch_ms.and_then(|epoch_ms| now.boot_ms.checked_add_signed(epoch_ms)),
+            earliest_ms: found
+                .earliest_epoch_ms
+                .and_then(|epoch_ms| now.boot_ms.checked_add_signed(epoch_ms)),
             others_ms,
             ahead_ms: logged.ahead_ms,
             is_first: logged.last_ms == 0,
