@@ -28,14 +28,14 @@ use crate::storage::{
 /// name counts as erased. Apply depends on this.
 const COMPLETIONS_MAX: usize = 64;
 
-/// Says whose devices a push went to, according to the history of their users.
+/// Says whose devices a push went to, according to the history of their users. The work is bounded by `named`, the
+/// number of terminals that the audience names.
 pub(crate) trait FormerUsers {
     /// Returns whether every terminal of the audience had a user who has since been erased. The terminal may have
     /// another user now, or be deleted.
-    fn are_all_erased(&self, tables: &impl Read) -> Result<bool, StoreError>;
+    fn are_all_erased(&self, tables: &impl Read, named: usize) -> Result<bool, StoreError>;
 
-    /// Returns whether a terminal of the audience had a user who has left it, and has not been erased. The work is
-    /// bounded by `named`, the number of terminals that the audience names.
+    /// Returns whether a terminal of the audience had a user who left it before the erasure, and is not erased.
     fn is_any_kept(&self, tables: &impl Read, named: usize) -> Result<bool, StoreError>;
 }
 
@@ -108,7 +108,7 @@ impl Erased {
                 _ => return Ok(false),
             },
             // A push from below level 8 has no record of its audience, and no fallback for users without a device.
-            None => return former.are_all_erased(tables),
+            None => return former.are_all_erased(tables, 0),
         };
         self.has_all(tables, push, &audience, former)
     }
@@ -127,7 +127,7 @@ impl Erased {
                 if all(ids, |id| Ok(self.terminal(tables, id)?.is_some_and(|row| push <= row.push)))? {
                     Ok(!former.is_any_kept(tables, ids.len())?)
                 } else {
-                    former.are_all_erased(tables)
+                    former.are_all_erased(tables, ids.len())
                 }
             }
             // Skip the members that an earlier erasure has replaced with `not all`.

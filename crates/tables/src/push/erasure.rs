@@ -1,9 +1,9 @@
 //! Hides the pushes of erased users until they are removed, and recognises the pushes that concern one user.
 
 use cluster_proto::{
-    AppId, PushKind, State, TerminalNo,
+    AppId, PushId, PushKind, State, TerminalNo,
+    erasure::ErasedRow,
     provenance::{Provenance, WrittenAudience},
-    rows::FormerUser,
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
@@ -14,7 +14,12 @@ use super::{
 };
 use crate::{
     erased::{self, Erased, FormerUsers},
-    storage::{db::Read, error::StoreError, view::View},
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        view::View,
+    },
     terminal::{
         attributes::aliased,
         users::{aliases, history},
@@ -37,30 +42,42 @@ pub(super) fn is_hidden(
 }
 
 impl FormerUsers for PushSets {
-    fn are_all_erased(&self, tables: &impl Read) -> Result<bool, StoreError> {
-        let users = self.former_users(tables, DEVICES_MAX)?;
-        let erased = users.iter().filter(|user| user.alias.is_empty()).count() as u64;
-        Ok(erased > 0 && erased == self.row.audience_len)
+    fn are_all_erased(&self, tables: &impl Read, named: usize) -> Result<bool, StoreError> {
+        let terminals = self.recipients(tables, named)?;
+        for &(no, id) in &terminals {
+            if history::first_to_leave(tables, self.row.app, no, id)?
+                .is_none_or(|(_, it)| !it.alias.is_empty())
+            {
+                return Ok(false);
+            }
+        }
+        Ok(!terminals.is_empty() && terminals.len() as u64 == self.row.audience_len)
     }
 
     fn is_any_kept(&self, tables: &impl Read, named: usize) -> Result<bool, StoreError> {
-        Ok(self.former_users(tables, named.max(DEVICES_MAX))?.iter().any(|user| !user.alias.is_empty()))
+        let app = self.row.app;
+        for (no, id) in self.recipients(tables, named)? {
+            if let Some((left, user)) = history::first_to_leave(tables, app, no, id)?
+                && !user.alias.is_empty()
+                && read::<ErasedRow>(tables, &keys::erased_history(app, no))?
+                    .is_none_or(|erasure| !(self.id..=left).contains(&erasure.push))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
 impl PushSets {
-    /// Returns the users who have left terminals of the audience since this push went out to them. Returns none for a
-    /// push to a topic, or to more than `limit` terminals.
-    fn former_users(&self, tables: &impl Read, limit: usize) -> Result<Vec<FormerUser>, StoreError> {
-        let mut users = Vec::new();
-        if self.row.kind == PushKind::Identity && self.row.audience_len <= limit as u64 {
-            for (id, terminals) in by_release(tables, self, self.audience(tables)?)? {
-                for no in terminals.iter().map(TerminalNo) {
-                    users.extend(history::first_to_leave(tables, self.row.app, no, id)?);
-                }
-            }
+    /// Returns the terminals that this push went out to, each with the id at which its user counts. Returns none for a
+    /// push to a topic, or if the audience has more terminals than both `named` and [`DEVICES_MAX`].
+    fn recipients(&self, tables: &impl Read, named: usize) -> Result<Vec<(TerminalNo, PushId)>, StoreError> {
+        if self.row.kind != PushKind::Identity || self.row.audience_len > named.max(DEVICES_MAX) as u64 {
+            return Ok(Vec::new());
         }
-        Ok(users)
+        let waves = by_release(tables, self, self.audience(tables)?)?.into_iter();
+        Ok(waves.flat_map(|(id, wave)| wave.into_iter().map(move |no| (TerminalNo(no), id))).collect())
     }
 }
 

@@ -92,6 +92,9 @@ fn cover_former(
             txn.read::<TerminalRow>(&keys::terminal(no))?.filter(|row| row.attributes.alias.is_none())
         {
             txn.put(keys::erased_terminal(app, row.id.as_str()), &covered);
+            if txn.get(&keys::former_user(app, no, covered.push))?.is_none() {
+                txn.put(keys::erased_history(app, no), &covered);
+            }
         }
     }
     Ok(next)

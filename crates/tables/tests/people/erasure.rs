@@ -218,6 +218,22 @@ fn pushes_by_id_to_the_previous_user_of_a_device_stay_until_that_user_is_erased(
 }
 
 #[test]
+fn an_erased_push_stays_erased_when_the_next_user_leaves_the_device_before_the_sweep() {
+    let mut store = store(1, 1);
+    for alias in [NAME, ""] {
+        store.apply(set_alias([1], alias));
+    }
+    send(&mut store, secret(to(Audience::Terminals(vec![id(0)]))), Vec::new());
+    erase(&mut store, NAME);
+    for alias in ["next", ""] {
+        store.apply(set_alias([1], alias));
+    }
+    assert_eq!(listed(&store, None), []);
+    sweep(&mut store, 2_000);
+    assert_eq!(store.tables.rows_containing(SECRET).unwrap(), [[0; 0]; 0]);
+}
+
+#[test]
 fn the_many_former_devices_of_a_shared_alias_are_covered_in_several_commands() {
     let mut store = store(1, 600);
     store.apply(set_alias(1..=600, ""));

@@ -117,7 +117,7 @@ pub(crate) fn app_of_sweep(key: &[u8]) -> Option<AppId> {
     super::app_of(key.get(1..)?)
 }
 
-/// The prefix of an app's [`erased_user`] and [`erased_terminal`] keys.
+/// The prefix of an app's [`erased_user`], [`erased_terminal`] and [`erased_history`] keys.
 pub(crate) fn erased(app: AppId) -> Key {
     Builder(has_records()).u8(4).u32(app.0).done()
 }
@@ -130,6 +130,12 @@ pub(crate) fn erased_user(app: AppId, alias: &str) -> Key {
 /// (app, terminal id) → the newest push, event and audit record that the unfinished erasure of its last user covers.
 pub(crate) fn erased_terminal(app: AppId, id: &str) -> Key {
     Builder(erased(app)).u8(1).tail(id)
+}
+
+/// (app, terminal) → like [`erased_terminal`], for a terminal that outlives the erasure and had no change of user since
+/// the row's push. So a change with that or a later push id happened after the erasure.
+pub(crate) fn erased_history(app: AppId, no: TerminalNo) -> Key {
+    Builder(erased(app)).u8(2).u32(no.0).done()
 }
 
 /// The log index at which the latest sweep for the data of erased users finished, whatever its app.

@@ -141,18 +141,18 @@ pub(crate) fn left_by(tables: &impl Read, app: AppId, user: u32) -> Result<Roari
     Ok(devices)
 }
 
-/// Returns the user that a terminal had when a push or wave got its id, if that user has left the terminal since. The
-/// alias of an [erased](remove_name) user is empty.
+/// Returns the user that a terminal had when a push or wave got its id, if that user has left the terminal since, with
+/// the last push id before the change. The alias of an [erased](remove_name) user is empty.
 pub(crate) fn first_to_leave(
     tables: &impl Read,
     app: AppId,
     no: TerminalNo,
     id: PushId,
-) -> Result<Option<FormerUser>, StoreError> {
+) -> Result<Option<(PushId, FormerUser)>, StoreError> {
     let [from, end] = [id, PushId(u64::MAX)].map(|push| keys::former_user(app, no, push));
     let mut former = None;
     tables.scan(&from, end, &mut |key, bytes| {
-        former = Some(FormerUser::decode(key, bytes)?);
+        former = Some((keys::push_in(key)?, FormerUser::decode(key, bytes)?));
         Ok(false)
     })?;
     Ok(former)
