@@ -124,6 +124,9 @@ pub enum MembershipError {
         "node {0} cannot read the stored keys of push services: it can lead when it has the leader's wake.key_file"
     )]
     LacksWakeKeys(NodeId),
+    /// The transfer to this node failed, and the same leader won the next election.
+    #[error("node {0} did not take over the leadership, and the same leader was elected again; try again")]
+    ElectedAgain(NodeId),
     /// The group would be left without voters.
     #[error("the control group needs at least one voter")]
     LastVoter,
@@ -339,11 +342,7 @@ pub(crate) async fn transfer_leader(
             };
             match leader {
                 Some(leader) if leader != own => return Ok(()),
-                Some(_) if new_term > term => {
-                    let reason =
-                        "it did not take over, and the leader was elected again; try again".to_owned();
-                    return Err(MembershipError::Declined { node: to.id, reason });
-                }
+                Some(_) if new_term > term => return Err(MembershipError::ElectedAgain(to.id)),
                 _ => {}
             }
             metrics.changed().await.map_err(|_| MembershipError::Stopped)?;

@@ -245,16 +245,16 @@ async fn a_transfer_ends_when_the_same_leader_is_elected_again() {
     let (old, _) = world.leader(&[]).await;
     let target = world.ids().into_iter().find(|id| *id != old).expect("another");
     world.wires.cut(target, true);
-    let declined = async {
+    let ended = async {
         // The third member may win the election instead.
         loop {
             let transferred = world.leader(&[target]).await.1.transfer_leader(Some(target)).await;
-            if matches!(transferred, Err(MembershipError::Declined { node, .. }) if node == target) {
+            if transferred == Err(MembershipError::ElectedAgain(target)) {
                 return;
             }
         }
     };
-    tokio::time::timeout(crate::support::LIMIT, declined).await.expect("in time");
+    tokio::time::timeout(crate::support::LIMIT, ended).await.expect("in time");
     world.stop_all().await;
 }
 

@@ -305,6 +305,8 @@ pub(crate) fn membership(error: MembershipError) -> Status {
         MembershipError::Unknown => Reason::OutcomeUnknown.status(
             "the outcome is unknown: the leader was lost during the change; check with `carillon cluster status`",
         ),
+        // Released versions time out with this reason, so callers already retry it.
+        MembershipError::ElectedAgain(_) => Reason::OutcomeUnknown.status(error.to_string()),
         MembershipError::UnknownNode(id) => Reason::NodeNotFound
             .status(format!("node {id} is not a member: `carillon cluster status` lists the members")),
         other => Reason::MembershipRefused.status(other.to_string()),
