@@ -1,10 +1,11 @@
 //! Log time: the clock that log entries and expiry use. It starts at the first leader's wall-clock time, and then
-//! advances with elapsed time, however wall clocks are changed. This module performs no I/O, and takes the time as an
+//! advances with elapsed time, even if wall clocks jump. This module performs no I/O, and takes the time as an
 //! argument.
 //!
 //! - The leader advances the log time with its boot clock, from the last value that it knew.
 //! - Followers receive the log time once a second, and continue from it if they become leader. One update may have
 //!   waited in a buffer for any length of time, so it is only a lower bound until the next update agrees with it.
+//! - A leader may advance the log time to the voters' clocks by a second in total, to make up for transit times.
 //! - After a restart of all members, the downtime is unknown. The wall clocks of a majority determine it before
 //!   anything is written.
 //!
@@ -104,6 +105,8 @@ pub(super) struct Seen {
 pub(crate) struct TimeKeeper {
     asks_since_ms: Option<u64>,
     differs_since_ms: Option<u64>,
+    /// How far this leader has advanced the log time to the clocks; at most [`TRANSIT_MS_MAX`].
+    caught_up_ms: u64,
 }
 
 impl TimeKeeper {
@@ -113,18 +116,22 @@ impl TimeKeeper {
         if !log.is_known() {
             let own_ms = log.now_ms(seen.boot_ms);
             let by_clocks_ms = seen.true_ms.map(|true_ms| true_ms.saturating_add_signed(seen.ahead_ms));
-            let by_update_ms = log.last_update_ms.map(|_| own_ms);
+            // After an update, the clocks only correct its transit time, because they may have been changed.
+            let nearby_ms = by_clocks_ms.filter(|at_ms| at_ms.saturating_sub(own_ms) <= TRANSIT_MS_MAX);
+            let by_update_ms = log.last_update_ms.map(|_| nearby_ms.unwrap_or(own_ms));
             let asks_since_ms = *self.asks_since_ms.get_or_insert(seen.boot_ms);
             let gives_up = (seen.boot_ms - asks_since_ms >= ASKS_FOR_MS).then_some(own_ms);
             let first_ms = seen.is_first.then_some(seen.wall_ms.max(1));
             let at_ms = seen.others_ms.or(by_update_ms).or(by_clocks_ms).or(first_ms).or(gives_up)?;
             log.settle(seen.boot_ms, at_ms.max(own_ms));
         }
-        // Each change of leader loses a transit time. A larger lag means that the clocks were changed. Only the earliest
-        // clock counts, because following each leader's own would add up their skew.
+        // Each change of leader loses a transit time; a larger lag means that the clocks were changed. Only the
+        // earliest clock counts, because following each leader's own would add up their skew.
         if let Some(earliest_ms) = seen.earliest_ms.map(|at_ms| at_ms.saturating_add_signed(seen.ahead_ms))
-            && earliest_ms.saturating_sub(log.now_ms(seen.boot_ms)) <= TRANSIT_MS_MAX
+            && let lag_ms = earliest_ms.saturating_sub(log.now_ms(seen.boot_ms))
+            && lag_ms <= TRANSIT_MS_MAX - self.caught_up_ms
         {
+            self.caught_up_ms += lag_ms;
             log.written(seen.boot_ms, earliest_ms);
         }
         let now_ms = log.now_ms(seen.boot_ms);
@@ -264,13 +271,24 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_with_one_update_neither_waits_for_clocks_nor_follows_a_jump() {
-        for true_ms in [None, Some(T + HOUR)] {
+    fn a_new_leader_with_one_update_does_not_wait_for_clocks_and_follows_them_only_slightly() {
+        for (true_ms, log_ms) in
+            [(None, T + 4_000), (Some(T + HOUR), T + 4_000), (Some(T + 4_800), T + 4_800)]
+        {
             let mut log = restarted();
             log.update_from_leader(11_000, T + 4_000);
-            TimeKeeper::default().look(&mut log, &Seen { true_ms, ..seen(11_000, T + HOUR) });
-            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, T + 4_000));
+            TimeKeeper::default().look(&mut log, &Seen { true_ms, boot_ms: 11_000, ..Seen::default() });
+            assert_eq!((log.is_known(), log.now_ms(11_000)), (true, log_ms));
         }
+    }
+
+    #[test]
+    fn a_leader_follows_small_steps_of_the_clocks_by_at_most_a_second_in_total() {
+        let (mut log, mut keeper) = (known(), TimeKeeper::default());
+        for step in 1..=10 {
+            keeper.look(&mut log, &seen(10_000, T + step * 400));
+        }
+        assert_eq!(log.now_ms(10_000), T + 800);
     }
 
     /// Returns the error of the log time after 20 changes of leader, and whether the offset was changed. Updates are

@@ -1,6 +1,6 @@
 //! Keeps the cluster's time, and detects members with a wrong clock.
 //!
-//! No machine's wall clock decides what expires: entries carry the log time ([`log_time`]). Once a second, with its
+//! What expires is decided by the log time in the entries ([`log_time`]), not by a wall clock. Once a second, with its
 //! request for the members' digests, the leader also compares their clocks ([`compare`]). A member whose clock
 //! disagrees with the majority does not lead.
 //!
